@@ -109,6 +109,8 @@ pub struct ReplicaState {
     pub is_set_back: bool,
     /// The entry that began an operation on keys which continues in pieces.
     pub keys_in_flight: Option<u64>,
+    /// See [`Replica::replicates_audit`].
+    pub replicates_audit: bool,
     pub health: Health,
 }
 

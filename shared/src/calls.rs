@@ -4,6 +4,8 @@
 //! On this stream, a call is a few bytes in a frame, and calls that are ready at the same time share a frame, in both
 //! directions. Limits, deadlines and errors are the same as for a separate request.
 
+use std::borrow::Cow;
+
 use tonic::{
     Code, Status,
     metadata::{AsciiMetadataValue, MetadataMap},
@@ -32,13 +34,29 @@ pub const FRAME_ANSWERS_MAX: usize = 256;
 /// Most frames of answers that wait for the connection.
 pub const FRAMES_WAITING_MAX: usize = 4;
 
+/// Maximum length of the text of an error. gRPC sends it in a header, where a byte may take three, and some clients accept only 8 KiB of headers.
+pub const ERROR_TEXT_BYTES_MAX: usize = 2000;
+
+/// Cuts the middle out of a longer error. Its start names the thing, and its end the limit.
+#[must_use]
+pub fn cut_error(text: &str) -> Cow<'_, str> {
+    const GAP: &str = " [...] ";
+    const KEPT_BYTES: usize = (ERROR_TEXT_BYTES_MAX - GAP.len()) / 2;
+    if text.len() <= ERROR_TEXT_BYTES_MAX {
+        return text.into();
+    }
+    let start = &text[..text.floor_char_boundary(KEPT_BYTES)];
+    let end = &text[text.ceil_char_boundary(text.len() - KEPT_BYTES)..];
+    format!("{start}{GAP}{end}").into()
+}
+
 /// Writes a status into an answer.
 #[must_use]
 pub fn failure(status: &Status) -> wire::CallFailure {
     let header = |name| status.metadata().get(name).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
     wire::CallFailure {
         code: status.code().into(),
-        message: status.message().to_owned(),
+        message: cut_error(status.message()).into_owned(),
         leader: header(LEADER_HEADER),
         members: header(MEMBERS_HEADER),
         session: header(SESSION_HEADER),

@@ -208,7 +208,9 @@ pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
 
 /// The text around the blocks may have any encoding.
 fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
-    crate::text_file::read(path).map(String::into_bytes).or_else(|_| fs::read(path))
+    crate::text_file::read(path)
+        .map(String::into_bytes)
+        .or_else(|_| crate::text_file::read_bytes(path, crate::text_file::TEXT_FILE_BYTES_MAX))
 }
 
 /// The time when a certificate expires.

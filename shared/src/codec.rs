@@ -5,9 +5,15 @@
 
 use std::marker::PhantomData;
 
+use bytes::Buf as _;
 use prost::Message;
-use tonic::codec::BufferSettings;
-use tonic_prost::{ProstDecoder, ProstEncoder};
+use tonic::{
+    Status,
+    codec::{BufferSettings, DecodeBuf},
+};
+use tonic_prost::ProstEncoder;
+
+use crate::decoding;
 
 const INITIAL_BYTES: usize = 512;
 
@@ -21,13 +27,33 @@ impl<E: Message + 'static, D: Message + Default + 'static> tonic::codec::Codec f
     type Encode = E;
     type Decode = D;
     type Encoder = ProstEncoder<E>;
-    type Decoder = ProstDecoder<D>;
+    type Decoder = Decoder<D>;
 
     fn encoder(&mut self) -> ProstEncoder<E> {
         ProstEncoder::new(BufferSettings::new(INITIAL_BYTES, COLLECTED_BYTES))
     }
 
-    fn decoder(&mut self) -> ProstDecoder<D> {
-        ProstDecoder::new(BufferSettings::new(INITIAL_BYTES, COLLECTED_BYTES))
+    fn decoder(&mut self) -> Decoder<D> {
+        Decoder(PhantomData)
+    }
+}
+
+/// Decodes a request only if it is within the limits of [`decoding`].
+#[derive(Debug)]
+pub(crate) struct Decoder<D>(PhantomData<D>);
+
+impl<D: Message + Default> tonic::codec::Decoder for Decoder<D> {
+    type Item = D;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
+        if buffer.remaining() <= decoding::UNCHECKED_BYTES_MAX {
+            return D::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()));
+        }
+        decoding::decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(INITIAL_BYTES, COLLECTED_BYTES)
     }
 }

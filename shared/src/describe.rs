@@ -135,11 +135,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::Operator(asked) => {
             let from = &asked.from;
             let who = if asked.principal.is_empty() { from } else { &format!("{} ({from})", asked.principal) };
-            let what = match &asked.bulk {
-                Some(bulk) => bulk_action(bulk),
-                None => request(asked.request.as_ref()?, names),
-            };
-            format!("{who} asked {node} to {what}")
+            format!("{who} asked {node} to {}", operator_request(asked, names)?)
         }
         What::FaultStarted(fault) => fault_on(&node, fault, names, ""),
         What::FaultEnded(fault) => fault_on(&node, fault, names, "ended"),
@@ -240,6 +236,29 @@ pub fn refusal(refusal: VoteRefusal, node: u64, names: Names<'_>) -> Option<Stri
         VoteRefusal::LeaderAlive => format!("leader {} is alive", node()),
         VoteRefusal::Damaged => "the voter's disk is damaged".into(),
     })
+}
+
+/// Describes a request with its arguments, and with its outcome unless it was simply done.
+#[must_use]
+pub fn operator_request(asked: &crate::wire::OperatorRequest, names: Names<'_>) -> Option<String> {
+    let mut text = match (&asked.bulk, &asked.request) {
+        (Some(bulk), _) => bulk_action(bulk),
+        (None, Some(typed)) => request(typed, names),
+        (None, None) if asked.local_command.is_empty() => return None,
+        (None, None) => asked.local_command.clone(),
+    };
+    if !asked.arguments.is_empty() {
+        text += &format!(" ({})", crate::plain::plain(&asked.arguments.join(" ")));
+    }
+    match &*asked.outcome {
+        crate::audit::REFUSED => text += ": refused",
+        crate::audit::UNKNOWN if asked.bulk.is_none() => text += ": outcome unknown",
+        _ => {}
+    }
+    if !asked.detail.is_empty() {
+        text += &format!(": {}", crate::plain::plain(&asked.detail));
+    }
+    Some(text)
 }
 
 /// Describes the request of an operator: `pause queue mail`.
@@ -404,8 +423,16 @@ pub fn membership(membership: &Membership, names: Names<'_>) -> String {
 fn user_change(ChangeUserRequest { name, change }: &ChangeUserRequest) -> String {
     use crate::wire::change_user_request::Change;
     match change {
-        Some(Change::Set(grant)) if grant.queues.is_empty() => format!("give user {name} the role {}", grant.role),
-        Some(Change::Set(grant)) => format!("give user {name} the role {} for {}", grant.role, grant.queues.join(", ")),
+        Some(Change::Set(grant)) => {
+            let mut text = format!("give user {name} the role {}", grant.all_roles().join(" and "));
+            if !grant.queues.is_empty() {
+                text += &format!(" for {}", grant.queues.join(", "));
+            }
+            if !grant.key_prefixes.is_empty() {
+                text += &format!(" with the keys under {}", grant.key_prefixes.join(", "));
+            }
+            text
+        }
         Some(Change::Disable(_)) => format!("disable user {name}"),
         Some(Change::Remove(_)) => format!("remove user {name}"),
         Some(Change::CreateTokenMs(_)) => format!("create a token for user {name}"),

@@ -8,12 +8,16 @@
 //! - [`cluster`]: the cluster file; [`identity`], [`certificate`]: who a caller is, and the files that prove it;
 //! - [`describe`], [`job_events`], [`faults`], [`summary`]: messages as text; [`plain`] makes text safe to print.
 
+#[doc(hidden)]
+pub mod audit;
 pub mod calls;
 mod causes;
 pub mod certificate;
 pub mod client;
 pub mod cluster;
 mod codec;
+#[doc(hidden)]
+pub mod decoding;
 pub mod describe;
 pub mod etcd;
 pub mod faults;

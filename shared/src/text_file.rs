@@ -1,13 +1,42 @@
 //! Reads text files as people's editors save them.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+/// Maximum size of a file with settings, certificates, a token or a scenario.
+pub const TEXT_FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads UTF-8, or UTF-16 with a byte order mark, and removes that mark.
 ///
 /// # Errors
-/// The file cannot be read, or has another encoding. Then the error names the line.
+/// The file cannot be read, is too large, or has another encoding. Then the error names the line.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
-    decode(&fs::read(path)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+    decode(&read_bytes(path, TEXT_FILE_BYTES_MAX)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+}
+
+/// Reads a file as it is.
+///
+/// # Errors
+/// The file cannot be read, or has more than `bytes_max` bytes.
+pub fn read_bytes(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let too_large = |size: String| {
+        io::Error::new(io::ErrorKind::FileTooLarge, format!("the file has {size} bytes, the limit is {bytes_max}"))
+    };
+    let file = File::open(path)?;
+    let size = file.metadata()?.len();
+    if size > bytes_max {
+        return Err(too_large(size.to_string()));
+    }
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(size as usize)?;
+    // A pipe or a device does not tell its size.
+    if file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)? as u64 > bytes_max {
+        return Err(too_large(format!("more than {bytes_max}")));
+    }
+    Ok(bytes)
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {
@@ -34,6 +63,15 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_is_refused_above_its_limit_also_if_it_has_no_end() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(9).unwrap();
+        assert_eq!(read_bytes(&file, 9).unwrap().len(), 9);
+        assert_eq!(read_bytes(&file, 8).unwrap_err().to_string(), "the file has 9 bytes, the limit is 8");
+        assert_eq!(read_bytes("/dev/zero", 8).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
+    }
 
     #[test]
     fn a_byte_order_mark_names_the_encoding() {

@@ -24,6 +24,30 @@ impl Observation {
     }
 }
 
+impl Grant {
+    /// Its roles, from whichever field has them.
+    pub fn all_roles(&self) -> &[String] {
+        if self.roles.is_empty() { std::slice::from_ref(&self.role) } else { &self.roles }
+    }
+}
+
+impl Origin {
+    /// As [`Grant::all_roles`].
+    pub fn all_roles(&self) -> &[String] {
+        if self.roles.is_empty() { std::slice::from_ref(&self.role) } else { &self.roles }
+    }
+}
+
+impl KeysSummary {
+    /// Removes all rows, and adds them to the numbers of those that are not listed.
+    pub fn keep_only_counts(&mut self) {
+        self.more_locks += self.locks.drain(..).len() as u64;
+        self.more_keys += self.keys.drain(..).len() as u64;
+        self.more_leases += self.leases.drain(..).len() as u64;
+        self.more_watchers += self.watches.drain(..).map(|row| row.watchers).sum::<u64>();
+    }
+}
+
 impl DiskSpace {
     pub fn is_low(&self) -> bool {
         self.free_bytes < self.limit_bytes

@@ -92,7 +92,10 @@ static FIRST: &[Verb] = &[
 static LATER: &[Verb] = &[
     Verb::of::<backup::Backup>("backup", "Back up the jobs of a running cluster to a file"),
     Verb::of::<restore::Restore>("restore", "Prepare a new cluster with the jobs of a backup; `up` then starts it"),
-    Verb::of::<audit::Audit>("audit", "Show the audit log: operator requests with their time, user and address"),
+    Verb::of::<audit::Audit>(
+        "audit",
+        "Show the audit log: operator requests with their time, user, address, arguments and outcome",
+    ),
     Verb::of::<cert::Ca>("cert ca", "Create the authority that signs certificates"),
     Verb::of::<cert::Node>("cert node", "Make the certificate of a node, or those of all nodes of the cluster file"),
     Verb::of::<cert::Client>("cert client", "Make a certificate for a person or a program"),
@@ -108,7 +111,7 @@ static LATER: &[Verb] = &[
     Verb::of::<cert::List>("cert list", "List certificates, with their owners and when they expire"),
     Verb::of::<user::Set>(
         "user set",
-        "Add a user, or replace its role and queues; this also applies to certificates with its name",
+        "Add a user, or replace its roles, queues and key prefixes; this also applies to certificates with its name",
     )
     .alias("add"),
     Verb::of::<user::List>("user list", "List users and the ids of their tokens"),

@@ -1,10 +1,13 @@
-//! The users of a cluster: their roles, the queues that they may use, and their tokens.
+//! The users of a cluster: their roles, the queues and keys that they may use, and their tokens. Also the audit log.
 //!
 //! This is the replicated state alone. `node/src/access` checks each call against it.
 //!
 //! Law: neither the log nor the state contains a token, only its hash. So a backup reveals no tokens.
 
+pub mod audit;
+mod grant;
 mod users;
 
+pub use self::grant::Grant;
 pub use self::users::{Change, Op, Refusal, Reply, Token, User, Users};
 pub use raftdeck_types::Role;

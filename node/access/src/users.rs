@@ -3,9 +3,11 @@
 use std::{collections::BTreeSet, fmt};
 
 use compact_str::CompactString;
-use raftdeck_machine::{At, Persisted, Table, Tracked};
+use raftdeck_machine::{At, Feature, LogFormat, Persisted, Table, Tracked};
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
+
+use crate::Grant;
 
 const USERS_MAX: usize = 1_000;
 
@@ -58,6 +60,24 @@ pub enum Change {
     RevokeToken {
         id: String,
     },
+    /// As `Set`, with several roles or with prefixes of keys.
+    Grant(Grant),
+}
+
+impl Change {
+    /// Sets a grant with the oldest operation that can express it.
+    pub fn set(grant: Grant) -> Change {
+        if grant.roles.len() == 1 && grant.key_prefixes.is_empty() {
+            Change::Set { role: grant.main_role(), queues: grant.queues }
+        } else {
+            Change::Grant(grant)
+        }
+    }
+
+    /// The log format that a node must read to apply this change.
+    pub fn format(&self) -> LogFormat {
+        if matches!(self, Change::Grant(_)) { Feature::Grants.since() } else { LogFormat(1) }
+    }
 }
 
 pub type Reply = Result<(), Refusal>;
@@ -91,9 +111,22 @@ impl Table for UserTable {
     type Value = User;
 }
 
+/// The grants that do not fit into a [`User`], whose encoding is released.
+#[derive(Clone, Debug)]
+struct GrantTable;
+
+impl Table for GrantTable {
+    const NAME: &'static str = "user_grants";
+    type Key = CompactString;
+    type Value = Grant;
+}
+
 /// All users, by name.
 #[derive(Clone, Debug, Default)]
-pub struct Users(Tracked<UserTable>);
+pub struct Users {
+    users: Tracked<UserTable>,
+    grants: Tracked<GrantTable>,
+}
 
 impl Users {
     pub fn apply(&mut self, Op { user: name, change }: &Op, at: At) -> Reply {
@@ -102,15 +135,26 @@ impl Users {
             Change::Set { role, queues } => {
                 let user = self.get_or_add(name)?;
                 (user.role, user.queues, user.is_disabled) = (*role, queues.clone(), false);
+                self.grants.remove(name);
+            }
+            Change::Grant(grant) => {
+                let user = self.get_or_add(name)?;
+                user.role = grant.main_role();
+                user.queues.clone_from(&grant.queues);
+                user.is_disabled = false;
+                self.grants.insert(name.clone(), grant.clone());
             }
             Change::Disable => {
                 let user = self.get_or_add(name)?;
                 user.is_disabled = true;
                 user.tokens.clear();
             }
-            Change::Remove => drop(self.0.remove(name).ok_or_else(no_user)?),
+            Change::Remove => {
+                self.users.remove(name).ok_or_else(no_user)?;
+                self.grants.remove(name);
+            }
             Change::AddToken(token) => {
-                let user = self.0.get_mut(name).ok_or_else(no_user)?;
+                let user = self.users.get_mut(name).ok_or_else(no_user)?;
                 if user.is_disabled {
                     return Err(Refusal::Disabled(name.clone()));
                 }
@@ -121,7 +165,7 @@ impl Users {
                 user.tokens.push(*token);
             }
             Change::RevokeToken { id } => {
-                let tokens = &mut self.0.get_mut(name).ok_or_else(no_user)?.tokens;
+                let tokens = &mut self.users.get_mut(name).ok_or_else(no_user)?.tokens;
                 let position = tokens.iter().position(|token| token.id() == *id);
                 tokens.remove(position.ok_or_else(|| Refusal::NoToken(name.clone(), id.clone()))?);
             }
@@ -130,28 +174,47 @@ impl Users {
     }
 
     fn get_or_add(&mut self, name: &CompactString) -> Result<&mut User, Refusal> {
-        if self.0.get(name).is_none() && self.0.len() < USERS_MAX {
+        if self.users.get(name).is_none() && self.users.len() < USERS_MAX {
             let user = User { role: Role::Viewer, queues: BTreeSet::new(), is_disabled: true, tokens: Vec::new() };
-            self.0.insert(name.clone(), user);
+            self.users.insert(name.clone(), user);
         }
-        self.0.get_mut(name).ok_or(Refusal::TooManyUsers)
+        self.users.get_mut(name).ok_or(Refusal::TooManyUsers)
     }
 
     pub fn get(&self, name: &str) -> Option<&User> {
-        self.0.get(name)
+        self.users.get(name)
+    }
+
+    pub fn grant(&self, name: &str) -> Option<Grant> {
+        let user = self.get(name)?;
+        Some(
+            self.grants
+                .get(name)
+                .cloned()
+                .unwrap_or_else(|| Grant { queues: user.queues.clone(), ..Grant::of(user.role) }),
+        )
+    }
+
+    /// Compares with [`Users::grant`], without a copy.
+    pub fn has_grant(&self, name: &str, grant: &Grant) -> bool {
+        if let Some(own) = self.grants.get(name) {
+            return own == grant;
+        }
+        let is_same = |user: &User| grant.roles.iter().eq([&user.role]) && grant.queues == user.queues;
+        grant.key_prefixes.is_empty() && self.get(name).is_some_and(is_same)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&CompactString, &User)> {
-        self.0.iter()
+        self.users.iter()
     }
 
     /// The share of the users in the state hash; 0 if there are none.
     pub fn digest(&self) -> u64 {
-        self.0.digest()
+        self.users.digest().wrapping_add(self.grants.digest())
     }
 
-    pub fn table(&mut self) -> &mut dyn Persisted {
-        &mut self.0
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 2] {
+        [&mut self.users, &mut self.grants]
     }
 }
 
@@ -169,6 +232,24 @@ mod tests {
 
     fn token(number: u8) -> Change {
         Change::AddToken(Token { hash: [number; 32], expires_ms: 100 })
+    }
+
+    #[test]
+    fn a_grant_replaces_the_whole_grant_before_it() {
+        let users = &mut Users::default();
+        let narrow = Grant::of(Role::Worker);
+        let wide = Grant {
+            roles: [Role::Submitter, Role::Worker].into(),
+            key_prefixes: ["a/".into()].into(),
+            ..narrow.clone()
+        };
+        for (new, old) in [(&wide, &narrow), (&narrow, &wide), (&wide, &narrow)] {
+            apply(users, "a", Change::set(new.clone()), 0).unwrap();
+            assert_eq!(users.grant("a").as_ref(), Some(new));
+            assert!(users.has_grant("a", new) && !users.has_grant("a", old));
+        }
+        apply(users, "a", Change::Remove, 0).unwrap();
+        assert_eq!(users.digest(), 0);
     }
 
     #[test]

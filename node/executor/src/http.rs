@@ -12,7 +12,6 @@
 //! With a secret, the request is signed as <https://www.standardwebhooks.com> specifies, so that its libraries can verify it.
 
 use std::{
-    fs,
     path::Path,
     pin::pin,
     time::{Duration, SystemTime},
@@ -28,6 +27,7 @@ use hyper::{
 use raftdeck_shared::{
     cluster::Handler,
     moment::rfc3339,
+    text_file,
     wire::ParentJob,
     worker::{Job, JobError, Outcome},
 };
@@ -166,7 +166,7 @@ fn retry_after(headers: &header::HeaderMap, now: SystemTime) -> Option<Duration>
 
 pub(super) fn read_keys(file: &Path) -> Result<Vec<Vec<u8>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("secret_file {}: {why}", file.display());
-    let keys = keys_of(&fs::read(file).map_err(|error| failed(&error))?);
+    let keys = keys_of(&text_file::read_bytes(file, text_file::TEXT_FILE_BYTES_MAX).map_err(|error| failed(&error))?);
     if keys.is_empty() { Err(failed(&"the secret is empty, or is not base64 after whsec_")) } else { Ok(keys) }
 }
 

@@ -52,7 +52,9 @@ pub(super) struct HttpClient {
 
 impl HttpClient {
     pub(super) async fn new(url: &Uri, proxy: Option<&str>) -> Result<HttpClient, String> {
-        let proxy = find_proxy(url, proxy, &Matcher::from_env());
+        let no_proxy =
+            ["NO_PROXY", "no_proxy"].into_iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
+        let proxy = find_proxy(url, proxy, &Matcher::from_env(), &no_proxy);
         let is_tls = url.scheme_str() == Some("https");
         let roots = match is_tls {
             true => spawn_blocking(authorities).await.map_err(|ended| ended.to_string())??,
@@ -88,12 +90,16 @@ impl HttpClient {
 
 /// The proxy of the handler, else that of `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`. These do not count for this machine and for
 /// `NO_PROXY`.
-fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher) -> Option<Intercept> {
+fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher, no_proxy: &str) -> Option<Intercept> {
     if let Some(own) = own {
         return Matcher::builder().all(own.to_owned()).build().intercept(url);
     }
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     if host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+        return None;
+    }
+    // The matcher applies `*` only to names, not to IP addresses.
+    if no_proxy.split(',').any(|entry| entry.trim() == "*") {
         return None;
     }
     let proxy = environment.intercept(url)?;
@@ -194,11 +200,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_star_in_no_proxy_covers_ip_addresses() {
+        let url = Uri::from_static("http://192.0.2.1/");
+        for (no_proxy, is_used) in [("*", false), ("a.test, *", false), ("*.test", true)] {
+            let environment = Matcher::builder().all("http://127.0.0.1:1").no(no_proxy).build();
+            assert_eq!(find_proxy(&url, None, &environment, no_proxy).is_some(), is_used, "{no_proxy}");
+        }
+    }
+
+    #[test]
     fn a_proxy_of_the_environment_is_used_only_if_it_speaks_http() {
         let url = Uri::from_static("http://jobs.test/");
         for (scheme, is_used) in [("http", true), ("socks5", false), ("socks5h", false), ("https", false)] {
             let environment = Matcher::builder().all(format!("{scheme}://127.0.0.1:1")).build();
-            assert_eq!(find_proxy(&url, None, &environment).is_some(), is_used, "{scheme}");
+            assert_eq!(find_proxy(&url, None, &environment, "").is_some(), is_used, "{scheme}");
         }
     }
 }

@@ -133,7 +133,8 @@ impl From<Status> for Error {
 }
 
 impl IntoResponse for Error {
-    fn into_response(self) -> Response {
+    fn into_response(mut self) -> Response {
+        self.error = raftdeck_shared::calls::cut_error(&self.error).into_owned();
         let json = serde_json::to_string(&self).expect("texts are JSON") + "\n";
         let mut response = (self.status, [(CONTENT_TYPE, "application/json")], json).into_response();
         let advice = match self.status {

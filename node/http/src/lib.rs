@@ -7,6 +7,7 @@ pub mod browser;
 mod call;
 mod error;
 mod jobs;
+pub mod lists;
 mod new_job;
 mod openapi;
 mod queries;

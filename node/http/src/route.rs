@@ -24,6 +24,7 @@ use crate::{
     browser::content_type,
     call::{Call, Node},
     error::Error,
+    lists,
 };
 
 /// Most bytes of a body: a full bulk fits in base64, and a payload with all its characters escaped.
@@ -154,6 +155,7 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(Error::new(StatusCode::BAD_REQUEST, "expected a JSON object as the body"));
     }
+    lists::check(body, lists::JSON_ITEMS_MAX).map_err(tonic::Status::invalid_argument)?;
     let mut json = serde_json::Deserializer::from_slice(body);
     let input = serde_path_to_error::deserialize(&mut json).map_err(|error| malformed(&error))?;
     json.end().map_err(|error| Error::new(StatusCode::BAD_REQUEST, error.to_string()))?;

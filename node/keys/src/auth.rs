@@ -1,7 +1,7 @@
 //! Users and roles as etcd has them: a role permits reading or writing ranges of keys.
 //!
 //! Laws:
-//! - until authentication is enabled, every sender may do everything;
+//! - until authentication is enabled, every sender may do everything within its prefixes, if it has some;
 //! - while it is enabled, the user `root` exists and has the role `root`, which permits everything;
 //! - permissions are checked when an operation is applied, so a revocation holds from its log entry on.
 
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_machine::encode;
 use serde::{Deserialize, Serialize};
 
-use crate::{Action, Refusal, Span, limits::AUTH_BYTES_MAX};
+use crate::{Action, Op, Refusal, Span, limits::AUTH_BYTES_MAX};
 
 /// The name of the user, and of the role, that may do everything.
 const ROOT: &str = "root";
@@ -77,6 +77,11 @@ pub enum Sender {
     },
     /// A node itself, which may do everything.
     Node,
+    /// A sender that Raftdeck's own users limit to these ranges, ordered by their first key. It needs its roles here in addition.
+    Within {
+        spans: Vec<Span>,
+        sender: Box<Sender>,
+    },
 }
 
 /// A change of users or roles. New changes are added at the end: the position of a variant is its number in the log.
@@ -101,12 +106,15 @@ pub enum Rights<'a> {
     All,
     /// The ranges of all its roles, ordered by their first key.
     Ranges(Vec<(&'a Span, &'a Access)>),
+    /// What both permit.
+    Both(Box<[Rights<'a>; 2]>),
 }
 
 impl Sender {
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Login { name, .. } | Self::Certified { name } => Some(name),
+            Self::Within { sender, .. } => sender.name(),
             Self::Anonymous | Self::Node => None,
         }
     }
@@ -117,12 +125,15 @@ impl Auth {
     pub(crate) const NEW: Auth =
         Auth { is_enabled: false, revision: 0, users: BTreeMap::new(), roles: BTreeMap::new() };
 
-    /// Returns the permissions of a sender.
+    /// Returns the permissions of a sender. This alone decides who may see or change a key, wherever it is shown.
     ///
     /// # Errors
     /// Authentication is enabled, and the sender is not a user.
-    pub fn rights(&self, sender: &Sender) -> Result<Rights<'_>, Refusal> {
+    pub fn rights<'a>(&'a self, sender: &'a Sender) -> Result<Rights<'a>, Refusal> {
         let user = match sender {
+            Sender::Within { spans, sender } => {
+                return Ok(Rights::Both(Box::new([Rights::within(spans), self.rights(sender)?])));
+            }
             _ if !self.is_enabled => return Ok(Rights::All),
             Sender::Node => return Ok(Rights::All),
             Sender::Anonymous => return Err(Refusal::EmptyUser),
@@ -213,6 +224,34 @@ impl Auth {
 }
 
 impl Rights<'_> {
+    /// Permits reading and writing these ranges, which are ordered by their first key.
+    pub fn within(spans: &[Span]) -> Rights<'_> {
+        Rights::Ranges(spans.iter().map(|span| (span, &Access::ReadWrite)).collect())
+    }
+
+    /// Whether an operation of another sender may be shown, as in the log: it must name only keys that these rights can read.
+    pub fn may_see(&self, op: &Op) -> bool {
+        match op.split().1 {
+            Op::Do(action) | Op::Large(action) => self.may_read_all(action),
+            // It has the hash of a password, from which a login token can be made.
+            Op::Auth(_) => false,
+            _ => self.check_root().is_ok(),
+        }
+    }
+
+    fn may_read_all(&self, action: &Action) -> bool {
+        let may_read = |span: &Span| self.check(span, Access::Read).is_ok();
+        match action {
+            Action::Range(range) => may_read(&range.span),
+            Action::Put(put) => may_read(&Span::one(put.key.clone())),
+            Action::Delete(delete) => may_read(&delete.span),
+            Action::Txn(txn) => {
+                txn.compares.iter().all(|compare| may_read(&compare.span))
+                    && txn.actions().all(|action| self.may_read_all(action))
+            }
+        }
+    }
+
     /// Requires the role `root`.
     pub fn check_root(&self) -> Result<(), Refusal> {
         require(matches!(self, Self::All), Refusal::Denied)
@@ -220,7 +259,11 @@ impl Rights<'_> {
 
     /// Requires access to every key of a range. Several permissions can cover it together.
     pub fn check(&self, span: &Span, wanted: Access) -> Result<(), Refusal> {
-        let Self::Ranges(ranges) = self else { return Ok(()) };
+        let ranges = match self {
+            Self::All => return Ok(()),
+            Self::Both(both) => return both.iter().try_for_each(|rights| rights.check(span, wanted)),
+            Self::Ranges(ranges) => ranges,
+        };
         if wanted == Access::ReadWrite {
             return self.check(span, Access::Read).and_then(|()| self.check(span, Access::Write));
         }
@@ -230,7 +273,11 @@ impl Rights<'_> {
 
     /// Requires read or write access to each of these keys. The work depends on the permissions, not on the number of keys.
     pub(crate) fn check_keys(&self, keys: &BTreeSet<bytes::Bytes>, wanted: Access) -> Result<(), Refusal> {
-        let Self::Ranges(ranges) = self else { return Ok(()) };
+        let ranges = match self {
+            Self::All => return Ok(()),
+            Self::Both(both) => return both.iter().try_for_each(|rights| rights.check_keys(keys, wanted)),
+            Self::Ranges(ranges) => ranges,
+        };
         let mut uncovered = keys.first();
         for (span, _) in ranges.iter().filter(|(_, access)| [wanted, Access::ReadWrite].contains(access)) {
             if uncovered.is_some_and(|key| span.contains(key)) {

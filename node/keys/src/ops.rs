@@ -268,6 +268,7 @@ impl Op {
             | Self::Large(_)
             | Self::RenewAll { .. }
             | Self::Outage { .. } => 4,
+            Self::From { sender: Sender::Within { .. }, .. } => raftdeck_machine::Feature::Grants.since().0,
             Self::From { op, .. } => op.format().max(3),
             Self::Auth(_) | Self::Alarm { .. } => 3,
             _ => 1,

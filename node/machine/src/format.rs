@@ -47,6 +47,10 @@ pub enum Feature {
     KeyPieces,
     /// The row of a long payload stays when its job finishes.
     PayloadStoredOnce,
+    /// An operation carries its entry for the audit log.
+    Audit,
+    /// A user has several roles, and prefixes of keys.
+    Grants,
     /// Replicas ask each other for records that are corrupt.
     Repair,
     /// A step of a bulk action is one operation.
@@ -58,6 +62,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> LogFormat {
         match self {
+            Feature::Audit | Feature::Grants => LogFormat(5),
             Feature::SteadyTime
             | Feature::Origin
             | Feature::LargeBacklog

@@ -75,6 +75,7 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
         leases,
         watches,
         next: Bytes::new(),
+        guarded: false,
     }
 }
 

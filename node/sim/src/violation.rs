@@ -28,6 +28,9 @@ pub enum Violation {
     /// Replicas that have applied the same entries have different states.
     #[error("{node} has another state at {applied} than {first} had")]
     StatesDiffer { node: NodeId, first: NodeId, applied: u64 },
+    /// A change took effect without its entry in the audit log.
+    #[error("{node} has applied entry {index}, and its audit log lacks it")]
+    NotAudited { node: NodeId, index: u64 },
     /// A node takes its own state for wrong.
     #[error("{node} has another state than a majority as of entry {index}")]
     Diverged { node: NodeId, index: Index },

@@ -1,33 +1,53 @@
-//! The audit log: what operators asked of this node, on its disk.
+//! The part of the audit log that only this node has: requests that need no quorum, such as faults and backups, and all requests
+//! while a member is too old for [replicated entries](raftdeck_access::audit).
 //!
-//! The file `audit.jsonl` in the data directory has a line of JSON for each request. When it is full, it becomes `audit.old.jsonl`
-//! and replaces the one before. A thread of its own writes and syncs it, so that no request waits for it.
+//! A request gets a line of JSON with an unknown outcome before it is executed, and a second line with the same id when its outcome
+//! is known. A full file becomes `*.old.jsonl`, and replaces the one before. A thread of its own writes and syncs the files.
 
 use std::{
+    collections::HashMap,
     fs::{self, File, OpenOptions},
-    io::{self, BufRead as _, BufReader, Write as _},
+    io::{self, BufRead as _, BufReader},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::mpsc::{Receiver, SyncSender, sync_channel},
+    sync::{
+        atomic::{AtomicU64, Ordering},
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
     thread,
+    time::Duration,
 };
 
-use raftdeck_shared::wire::Observation;
+use raftdeck_access::audit::{TRAIL_BYTES_MAX, Trail};
+use raftdeck_shared::{audit, wire::Observation};
+use tokio::{sync::oneshot, time::timeout};
 use tracing::error;
 
-const FILE: &str = "audit.jsonl";
-const OLD_FILE: &str = "audit.old.jsonl";
+/// The outcome in a second line that removes the first: the request was not executed, or the replicated log has its entry.
+pub(crate) const WITHDRAWN: &str = "withdrawn";
 
-/// Size at which a file is full.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+const OLD_EXTENSION: &str = "old.jsonl";
 
-/// Most requests that wait to be written.
+/// Maximum of the lines that wait to be written.
 const WAITING_MAX: usize = 16 << 10;
+
+/// A disk that hangs must not keep an operator from moving leadership away from it.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub struct Audit {
     folder: PathBuf,
-    requests: SyncSender<Observation>,
+    tasks: SyncSender<Task>,
+    numbers: AtomicU64,
+}
+
+#[derive(Debug)]
+enum Task {
+    Append(Trail, String),
+    /// The sender is dropped when the lines before it are durable.
+    Flush {
+        _done: oneshot::Sender<()>,
+    },
 }
 
 impl Audit {
@@ -36,90 +56,131 @@ impl Audit {
     /// # Errors
     /// The file cannot be written.
     pub fn open(folder: &Path) -> io::Result<Audit> {
-        let file = open(folder)?;
-        let (requests, waiting) = sync_channel(WAITING_MAX);
-        let audit = Audit { folder: folder.to_owned(), requests };
+        open(&path(folder, Trail::Administration))?;
+        let (tasks, waiting) = sync_channel(WAITING_MAX);
+        let audit = Audit { folder: folder.to_owned(), tasks, numbers: AtomicU64::default() };
         let folder = folder.to_owned();
-        thread::Builder::new().name("audit".into()).spawn(move || write_all(&folder, file, &waiting))?;
+        thread::Builder::new().name("audit".into()).spawn(move || write_all(&folder, &waiting))?;
         Ok(audit)
     }
 
-    /// Adds the request of an operator.
-    pub(crate) fn record(&self, request: Observation) {
-        if self.requests.try_send(request).is_err() {
+    /// Tells the entries of one millisecond apart.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.numbers.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(crate) fn record(&self, trail: Trail, entry: &Observation) {
+        let line = serde_json::to_string(entry).expect("an observation is JSON") + "\n";
+        if self.tasks.try_send(Task::Append(trail, line)).is_err() {
             error!("a request is missing in the audit log: too many came at the same time");
         }
     }
 
-    /// The last requests, oldest first. Blocks.
+    /// Waits until all that was recorded is on disk, but not for long.
+    pub(crate) async fn flush(&self) {
+        let _ = timeout(FLUSH_TIMEOUT, self.flushed()).await; // The line is still written.
+    }
+
+    async fn flushed(&self) {
+        let (done, is_done) = oneshot::channel();
+        if self.tasks.try_send(Task::Flush { _done: done }).is_ok() {
+            let _ = is_done.await; // Nothing is ever sent.
+        }
+    }
+
+    /// Visits each entry of a trail once, in no order. Blocks.
     ///
     /// # Errors
     /// A file cannot be read.
-    pub(crate) fn last(&self, limit: usize) -> io::Result<Vec<Observation>> {
-        let mut last = std::collections::VecDeque::new();
-        for name in [OLD_FILE, FILE] {
-            let file = match File::open(self.folder.join(name)) {
+    pub(crate) fn read(&self, trail: Trail, mut visit: impl FnMut(Observation)) -> io::Result<()> {
+        let path = path(&self.folder, trail);
+        let mut undecided = HashMap::new();
+        for path in [path.with_extension(OLD_EXTENSION), path] {
+            let file = match File::open(path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
             };
-            for line in BufReader::new(file).lines() {
+            for line in BufReader::new(file).split(b'\n') {
                 // The last line before a crash may be incomplete.
-                let Ok(request) = serde_json::from_str(&line?) else { continue };
-                last.push_back(request);
-                if last.len() > limit {
-                    last.pop_front();
+                let Ok(entry) = serde_json::from_slice(&line?) else { continue };
+                let Some(asked) = audit::request(&entry) else { continue };
+                undecided.remove(&asked.id);
+                match &*asked.outcome {
+                    audit::UNKNOWN => drop(undecided.insert(asked.id.clone(), entry)),
+                    WITHDRAWN => {}
+                    _ => visit(entry),
                 }
             }
         }
-        Ok(last.into())
+        undecided.into_values().for_each(visit);
+        Ok(())
     }
 }
 
-fn open(folder: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(folder.join(FILE))
+fn path(folder: &Path, trail: Trail) -> PathBuf {
+    folder.join(match trail {
+        Trail::Administration => audit::FILE,
+        Trail::Routine => "audit-routine.jsonl",
+        Trail::Applications => "audit-applications.jsonl",
+    })
 }
 
-fn write_all(folder: &Path, mut file: File, waiting: &Receiver<Observation>) {
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(path)
+}
+
+fn write_all(folder: &Path, waiting: &Receiver<Task>) {
     while let Ok(first) = waiting.recv() {
-        let mut lines = String::new();
-        for request in std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)) {
-            lines += &serde_json::to_string(&request).unwrap_or_default();
-            lines.push('\n');
-        }
-        let written = file.write_all(lines.as_bytes()).and_then(|()| file.sync_data()).and_then(|()| {
-            if file.metadata()?.len() >= FILE_BYTES_MAX {
-                fs::rename(folder.join(FILE), folder.join(OLD_FILE))?;
-                file = open(folder)?;
+        let tasks = Vec::from_iter(std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)));
+        for trail in Trail::ALL {
+            let lines = String::from_iter(tasks.iter().filter_map(|task| match task {
+                Task::Append(to, line) if *to == trail => Some(line.as_str()),
+                _ => None,
+            }));
+            if !lines.is_empty()
+                && let Err(error) = append(&path(folder, trail), &lines)
+            {
+                error!("the audit log cannot be written, and lacks {} lines: {error}", lines.lines().count());
             }
-            Ok(())
-        });
-        if let Err(error) = written {
-            error!("the audit log cannot be written: {error}: {}", lines.trim_end());
         }
     }
+}
+
+fn append(path: &Path, lines: &str) -> io::Result<()> {
+    let mut file = open(path)?;
+    if file.metadata()?.len() >= TRAIL_BYTES_MAX {
+        fs::rename(path, path.with_extension(OLD_EXTENSION))?;
+        file = open(path)?;
+    }
+    audit::append(&file, lines)
 }
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_shared::wire::{OperatorRequest, observation::What, operator_request::Request};
-    use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
+    use raftdeck_shared::{
+        audit::{DONE, UNKNOWN},
+        wire::{OperatorRequest, observation::What},
+    };
 
     use super::*;
 
-    fn request(number: u64) -> Observation {
-        let asked = OperatorRequest { request: Some(Request::CancelJob(number)), ..Default::default() };
-        Observation { at_ms: number, what: Some(What::Operator(Box::new(asked))), ..Default::default() }
+    fn entry((id, outcome): (&str, &str)) -> Observation {
+        let asked = OperatorRequest { id: id.into(), outcome: outcome.into(), ..Default::default() };
+        Observation { what: Some(What::Operator(Box::new(asked))), ..Default::default() }
     }
 
-    #[test]
-    fn requests_are_read_again_after_a_restart_although_the_last_line_is_torn() {
+    #[tokio::test]
+    async fn an_entry_has_its_last_outcome_and_a_torn_line_costs_no_other() {
         let folder = tempfile::tempdir().unwrap();
-        let audit = Audit::open(folder.path()).unwrap();
-        (1..=3).for_each(|number| audit.record(request(number)));
-        block_for("three lines", WITHIN, || wanted(audit.last(9)?, |lines| lines.len() >= 3));
-        drop(audit);
-        open(folder.path()).unwrap().write_all(b"{\"at_ms\":4").unwrap();
-        let audit = Audit::open(folder.path()).unwrap();
-        assert_eq!(audit.last(2).unwrap(), [request(2), request(3)]);
+        fs::write(folder.path().join(audit::FILE), b"{\"at_ms\":4,\"\xC3").unwrap();
+        let log = Audit::open(folder.path()).unwrap();
+        for line in [("a", UNKNOWN), ("b", UNKNOWN), ("c", UNKNOWN), ("b", DONE), ("c", WITHDRAWN)] {
+            log.record(Trail::Administration, &entry(line));
+        }
+        log.record(Trail::Applications, &entry(("d", DONE)));
+        log.flushed().await;
+        let mut read = Vec::new();
+        log.read(Trail::Administration, |entry| read.push(entry)).unwrap();
+        assert_eq!(read, [("b", DONE), ("a", UNKNOWN)].map(entry));
     }
 }

@@ -6,9 +6,10 @@
 use std::{
     net::SocketAddr,
     sync::{Arc, Mutex, Weak},
+    time::Duration,
 };
 
-use raftdeck_access::User;
+use raftdeck_access::{Grant, User};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_shared::wire::Origin;
 use tonic::{Request, Status, codegen::http};
@@ -19,8 +20,12 @@ use super::{
     quota::{Permit, Quota, Quotas, Resource},
     refusals::Refusals,
     token,
+    waiting::{Entrance, Wait, WaitingRoom},
 };
 use crate::handle::Handle;
+
+/// A call that waits compares the expiry of its token with the clock this often, because the clock may be set.
+const EXPIRY_EVERY: Duration = Duration::from_secs(5);
 
 /// What the callers of a listener with TLS are checked against.
 #[derive(Debug)]
@@ -46,11 +51,15 @@ pub(crate) struct Caller {
     pub(crate) address: Option<SocketAddr>,
     /// What a client of etcd has got for its password. The keys of its group decide whether it is valid.
     pub(crate) login_token: Option<Arc<str>>,
-    /// Whether it came to the port for clients of etcd, with TLS.
-    pub(super) is_at_etcd_port: bool,
+    /// Whether it came to the port for clients of etcd.
+    pub(crate) is_at_etcd_port: bool,
     /// `None` without TLS.
     checks: Option<Arc<Checks>>,
     proof: Proof,
+    /// When its access token expires, if it has one.
+    expires_ms: Option<u64>,
+    /// `None` if another node has the connection of this caller.
+    waiting: Option<Arc<Entrance>>,
     quota: Option<Arc<Quota>>,
     /// The open calls of a connection share one permit for it.
     connection: Arc<Mutex<Weak<Permit>>>,
@@ -101,6 +110,8 @@ impl Caller {
             is_at_etcd_port: false,
             checks,
             proof: Proof::Connection,
+            expires_ms: None,
+            waiting: None,
             quota: None,
             connection: Arc::default(),
         }
@@ -119,31 +130,51 @@ impl Caller {
     /// Describes this caller to the node that gets its request from this one.
     pub(crate) fn origin(&self) -> Origin {
         let address = self.address.map(|address| address.to_string()).unwrap_or_default();
-        let Principal::Client { name, role, queues } = &self.principal else {
+        let Principal::Client { name, grant } = &self.principal else {
             return Origin { address, ..Origin::default() };
         };
         Origin {
             address,
             user: name.to_string(),
-            role: role.to_string(),
-            queues: queues.iter().map(ToString::to_string).collect(),
+            role: grant.main_role().to_string(),
+            roles: grant.roles.iter().filter(|_| grant.roles.len() > 1).map(ToString::to_string).collect(),
+            key_prefixes: grant.key_prefixes.iter().cloned().collect(),
+            queues: grant.queues.iter().map(ToString::to_string).collect(),
         }
     }
 
     /// Returns the caller whose request this node has passed on. That node checks its credentials and its quota.
     pub(crate) fn on_behalf_of(self, origin: Option<Origin>) -> Result<Caller, Status> {
-        let Some(Origin { address, user, role, queues }) = origin else { return Ok(self) };
-        let principal = if user.is_empty() {
+        let Some(origin) = origin else { return Ok(self) };
+        let principal = if origin.user.is_empty() {
             self.principal
         } else {
-            let role = role.parse().map_err(Status::invalid_argument)?;
-            Principal::Client {
-                name: user.into(),
-                role,
-                queues: Arc::new(queues.into_iter().map(Into::into).collect()),
-            }
+            let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
+            let grant = Grant {
+                roles: roles.collect::<Result<_, _>>()?,
+                queues: origin.queues.into_iter().map(Into::into).collect(),
+                key_prefixes: origin.key_prefixes.into_iter().collect(),
+            };
+            Principal::Client { name: origin.user.into(), grant: grant.into() }
         };
-        Ok(Caller::new(principal, address.parse().ok(), None))
+        Ok(Caller::new(principal, origin.address.parse().ok(), None))
+    }
+
+    /// Counts the waiting claims of this connection in the room of its port.
+    pub(crate) fn waiting_in(self, room: &Arc<WaitingRoom>) -> Caller {
+        Caller { waiting: self.address.map(|address| Entrance::new(Arc::clone(room), address.ip()).into()), ..self }
+    }
+
+    /// Lets a claim wait if there is room. If not, sets its wait to 0.
+    pub(crate) fn begin_wait(&self, wait_ms: &mut u64) -> Wait {
+        let Some(entrance) = self.waiting.as_ref().filter(|_| *wait_ms > 0) else { return Wait::Uncounted };
+        let seat = entrance.take_seat(|| self.take(Resource::WaitingConnections, 1));
+        let allowed =
+            seat.and_then(|seat| Ok(Wait::Allowed { _seat: seat, _of_user: self.take(Resource::WaitingClaims, 1)? }));
+        allowed.unwrap_or_else(|status| {
+            *wait_ms = 0;
+            Wait::NoRoom(status)
+        })
     }
 
     /// Checks a request on this connection, and adds its caller to it.
@@ -190,27 +221,50 @@ impl Caller {
         Ok(())
     }
 
-    /// Checks that the role and the queues with which a stream began still apply. If not, the client must call again.
+    /// Checks that the grant with which a stream began still applies. If not, the client must call again.
     pub(crate) fn check_unchanged(&self) -> Result<(), Status> {
-        let (Some(checks), Principal::Client { name, role, queues }) = (&self.checks, &self.principal) else {
+        let (Some(checks), Some(name)) = (&self.checks, self.principal.certified_name()) else {
             return Ok(());
         };
-        let is_unchanged = match checks.handle.users().get(name) {
-            Some(user) => self.proof.is_valid_for(user) && user.role == *role && user.queues == **queues,
-            None => self.proof == Proof::Connection,
+        let users = checks.handle.users();
+        let is_unchanged = match (users.get(name), &self.principal) {
+            (Some(user), Principal::Client { grant, .. }) => {
+                self.proof.is_valid_for(user) && users.has_grant(name, grant)
+            }
+            (Some(user), _) => !user.is_disabled,
+            (None, _) => self.proof == Proof::Connection,
         };
         if is_unchanged {
             Ok(())
+        } else if self.has_expired() {
+            Err(Status::unavailable(format!("the token of user {name} has expired")))
         } else {
             Err(Status::unavailable(format!("the permissions of user {name} have changed")))
         }
     }
 
-    /// Waits until a change of the users makes [`Caller::check_unchanged`] fail.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.expires_ms.is_some_and(|expires_ms| expires_ms <= wall_ms())
+    }
+
+    async fn until_expired(&self) {
+        let Some(expires_ms) = self.expires_ms else { return std::future::pending().await };
+        while !self.has_expired() {
+            tokio::time::sleep(Duration::from_millis(expires_ms.saturating_sub(wall_ms())).min(EXPIRY_EVERY)).await;
+        }
+    }
+
+    /// Waits until a change of the users, or the expiry of the token, makes [`Caller::check_unchanged`] fail.
     pub(crate) async fn changed(&self) -> Status {
         if let Some(checks) = &self.checks {
             let mut users = checks.handle.watch_users();
-            while users.changed().await.is_ok() {
+            loop {
+                tokio::select! {
+                    changed = users.changed() => if changed.is_err() {
+                        break;
+                    },
+                    () = self.until_expired() => {}
+                }
                 if let Err(status) = self.check_unchanged() {
                     return status;
                 }
@@ -252,16 +306,20 @@ impl Caller {
                     token.ok_or_else(|| Status::unauthenticated("expected a token of the form USER.SECRET"))?;
                 (name, Proof::Token(hash))
             }
+            // A certificate of another authority gets no role from a user with its name, but is locked out with it.
+            (Principal::OfEtcd { name, .. }, _) if self.check_unchanged().is_err() => return Err(disabled(name)),
             _ => return Ok(caller),
         };
-        match (checks.handle.users().get(name), proof) {
-            (Some(user), _) if proof.is_valid_for(user) => {
-                caller.principal =
-                    Principal::Client { name: name.into(), role: user.role, queues: user.queues.clone().into() };
+        let users = checks.handle.users();
+        match (users.get(name).zip(users.grant(name)), proof) {
+            (Some((user, grant)), _) if proof.is_valid_for(user) => {
+                let token = user.tokens.iter().find(|token| proof == Proof::Token(token.hash));
+                caller.principal = Principal::Client { name: name.into(), grant: grant.into() };
+                caller.expires_ms = token.map(|token| token.expires_ms);
                 caller.proof = proof;
             }
             (None, Proof::Certificate) => {}
-            (Some(_), Proof::Certificate) => return Err(Status::unauthenticated(format!("user {name} is disabled"))),
+            (Some(_), Proof::Certificate) => return Err(disabled(name)),
             // The token may be newer than the state of this node. The code makes the client ask another one.
             _ if !checks.handle.replica_state().borrow().in_touch => {
                 return Err(Status::failed_precondition("this node does not know the token, and has no leader"));
@@ -271,4 +329,8 @@ impl Caller {
         caller.quota = caller.principal.user().map(|user| checks.quotas.of(user));
         Ok(caller)
     }
+}
+
+fn disabled(user: &str) -> Status {
+    Status::unauthenticated(format!("user {user} is disabled"))
 }

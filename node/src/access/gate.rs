@@ -49,7 +49,9 @@ impl Gate {
     pub(crate) async fn admit(&self, stream: TcpStream) -> Option<(Stream, Caller)> {
         let address = stream.peer_addr().ok();
         let Some((tls, checks)) = &self.tls else {
-            return Some((Stream::Plain(stream), Caller::new(Principal::Anybody, address, None)));
+            let mut caller = Caller::new(Principal::Anybody, address, None);
+            caller.is_at_etcd_port = self.is_for_etcd;
+            return Some((Stream::Plain(stream), caller));
         };
         let admitted = async {
             let (stream, principal) = tls.accept(stream, self.is_for_etcd).await.map_err(|error| reason(&error))?;

@@ -18,6 +18,7 @@ mod stream;
 mod tests;
 mod tls;
 pub(crate) mod token;
+mod waiting;
 
 pub use self::tls::Tls;
 pub(crate) use self::{
@@ -26,5 +27,7 @@ pub(crate) use self::{
     permissions::CHANGE_ALARM,
     principal::Principal,
     quota::{Permit, Resource},
+    refusals::Refusals,
     stream::Stream,
+    waiting::{Wait, WaitingRoom},
 };

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use raftdeck_access::Grant;
 use raftdeck_shared::{
     identity::Role,
     operations::{self, Permission, roles::*},
@@ -35,6 +36,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Admin/Observe"
         | "/raftdeck.v1.Journal/ReadJournal"
         | "/raftdeck.v1.Admin/Audit"
+        | "/raftdeck.v1.Admin/SearchAudit"
         | "/raftdeck.v1.Admin/LogRange"
         | "/raftdeck.v1.Admin/ProcessLog"
         | "/raftdeck.v1.Admin/FindKeys"
@@ -108,17 +110,43 @@ fn operation(path: &str) -> Option<Permission> {
     operations::permission(path.strip_prefix("/raftdeck.v1.Jobs/")?)
 }
 
-/// Returns whether a call can be confined to some queues (`api::call::scope`). A user with limited queues may make no others.
+/// Returns whether a call can be confined to some queues (`api::call::scope`).
 pub(super) fn respects_queues(path: &str) -> bool {
     match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", call)) => {
             let is_by_queue = operation(path).is_some_and(|permission| permission.by_queue);
-            is_by_queue || matches!(call, "Calls" | "OpenSession" | "Get" | "List" | "AwaitJobs")
+            is_by_queue || matches!(call, "Calls" | "OpenSession" | "Get" | "List" | "Limits" | "AwaitJobs")
         }
         Some(("/raftdeck.v1.BulkActions", _)) => true,
         Some(("/raftdeck.v1.Admin", "Status" | "Members") | ("/grpc.reflection.v1.ServerReflection", _)) => true,
         _ => false,
     }
+}
+
+/// Returns whether a call on keys can be confined to some prefixes.
+pub(super) fn respects_prefixes(path: &str) -> bool {
+    matches!(
+        path.rsplit_once('/'),
+        Some(
+            ("/etcdserverpb.KV", "Range" | "Put" | "DeleteRange" | "Txn")
+                | ("/etcdserverpb.Lease", "LeaseGrant" | "LeaseRevoke" | "LeaseKeepAlive" | "LeaseTimeToLive")
+                | ("/etcdserverpb.Watch" | "/v3lockpb.Lock" | "/v3electionpb.Election", _)
+                | ("/etcdserverpb.Auth", "Authenticate")
+                | ("/etcdserverpb.Cluster", "MemberList")
+                | ("/etcdserverpb.Maintenance", "Status")
+        )
+    )
+}
+
+/// Returns whether the queues and prefixes of a user leave it a call that its roles allow.
+pub(super) fn is_within(grant: &Grant, path: &str) -> bool {
+    let has_prefixes = !grant.key_prefixes.is_empty();
+    if !grant.is_limited() || respects_queues(path) || (has_prefixes && respects_prefixes(path)) {
+        return true;
+    }
+    // These calls concern all queues. Those that show keys leave out what the reader may not see.
+    grant.queues.is_empty()
+        && (path.starts_with("/raftdeck.v1.Jobs/") || callers(path) == Some(Callers::Roles(READERS)))
 }
 
 /// Returns whether a node with an empty group 1 must refuse a call, because the certificate may have been disabled. Operators need

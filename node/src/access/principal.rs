@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use raftdeck_access::Role;
+use raftdeck_access::{Grant, Role};
 use raftdeck_jobs::Name;
+use raftdeck_keys::{Sender, Span};
 use raftdeck_raft::NodeId;
 use tonic::Status;
 
@@ -24,20 +25,41 @@ pub(crate) enum Principal {
     },
     Client {
         name: Arc<str>,
-        role: Role,
-        /// The queues that it may use; empty for all.
-        queues: Arc<BTreeSet<Name>>,
+        grant: Arc<Grant>,
     },
 }
 
 impl Principal {
-    /// The role for calls to the api. A node calls it as a worker.
-    fn role(&self) -> Option<Role> {
+    /// Whether it has one of these roles for calls to the api. A node calls it as a worker.
+    pub(crate) fn has_role(&self, roles: &[Role]) -> bool {
         match self {
-            Principal::Anybody => Some(Role::Admin),
-            Principal::Unknown | Principal::OfEtcd { .. } => None,
-            Principal::Node(_) => Some(Role::Worker),
-            Principal::Client { role, .. } => Some(*role),
+            Principal::Anybody => roles.contains(&Role::Admin),
+            Principal::Unknown | Principal::OfEtcd { .. } => false,
+            Principal::Node(_) => roles.contains(&Role::Worker),
+            Principal::Client { grant, .. } => grant.roles.iter().any(|role| roles.contains(role)),
+        }
+    }
+
+    fn grant(&self) -> Option<&Grant> {
+        if let Principal::Client { grant, .. } = self { Some(grant) } else { None }
+    }
+
+    /// Whether it is limited to some queues or keys.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.grant().is_some_and(Grant::is_limited)
+    }
+
+    /// The keys that it is limited to, in their order, if it is.
+    pub(crate) fn key_spans(&self) -> Option<Vec<Span>> {
+        let grant = self.grant().filter(|grant| grant.is_limited())?;
+        Some(grant.key_prefixes.iter().cloned().map(Span::prefix).collect())
+    }
+
+    /// Limits the sender of an operation on keys to the prefixes of this principal.
+    pub(crate) fn confine(&self, sender: Sender) -> Sender {
+        match self.key_spans() {
+            Some(spans) => Sender::Within { spans, sender: Box::new(sender) },
+            None => sender,
         }
     }
 
@@ -54,18 +76,25 @@ impl Principal {
         let is_allowed = match callers {
             Callers::All => true,
             Callers::Nodes => matches!(self, Principal::Anybody | Principal::Node(_)),
-            Callers::Roles(roles) => self.role().is_some_and(|role| roles.contains(&role)),
+            Callers::Roles(roles) => self.has_role(roles),
         };
-        let call = || path.rsplit('/').next().unwrap_or_default();
-        let is_within_queues = self.queues().is_none() || callers == Callers::All || permissions::respects_queues(path);
+        let call = || match path.rsplit('/').next().unwrap_or_default() {
+            // A client makes these two before the call that its user has asked for.
+            "OpenSession" | "Calls" => "change jobs or queues".to_owned(),
+            name => format!("call {name}"),
+        };
+        let is_within = callers == Callers::All || self.grant().is_none_or(|grant| permissions::is_within(grant, path));
         match self {
-            _ if is_allowed && is_within_queues => Ok(()),
-            _ if is_allowed => Err(self.beyond_queues(&format!("call {}", call()))),
+            _ if is_allowed && is_within => Ok(()),
+            _ if is_allowed && (self.queues().is_none() || permissions::is_of_etcd(path)) => {
+                Err(self.beyond_prefixes(&call()))
+            }
+            _ if is_allowed => Err(self.beyond_queues(&call())),
             Principal::Unknown => Err(Status::unauthenticated("expected a client certificate or a token")),
             Principal::OfEtcd { .. } => Err(Status::permission_denied(format!(
                 "{self} has no role: enable etcd's authentication, or name its authority in tls.etcd_authorities"
             ))),
-            _ => Err(Status::permission_denied(format!("{self} may not call {}: that needs {callers}", call()))),
+            _ => Err(Status::permission_denied(format!("{self} may not {}: that needs {callers}", call()))),
         }
     }
 
@@ -81,10 +110,7 @@ impl Principal {
 
     /// The queues that the principal is limited to, if it is.
     pub(crate) fn queues(&self) -> Option<&BTreeSet<Name>> {
-        match self {
-            Principal::Client { queues, .. } if !queues.is_empty() => Some(queues),
-            _ => None,
-        }
+        self.grant().map(|grant| &grant.queues).filter(|queues| !queues.is_empty())
     }
 
     pub(crate) fn may_use(&self, queue: &str) -> bool {
@@ -95,6 +121,19 @@ impl Principal {
     pub(crate) fn beyond_queues(&self, what: &str) -> Status {
         let queues: Vec<&str> = self.queues().into_iter().flatten().map(Name::as_str).collect();
         Status::permission_denied(format!("{self} may not {what}: the user is limited to {}", queues.join(", ")))
+    }
+
+    /// The error for a request that reaches beyond the keys of this principal.
+    pub(crate) fn beyond_prefixes(&self, what: &str) -> Status {
+        let prefixes =
+            Vec::from_iter(self.grant().into_iter().flat_map(|grant| &grant.key_prefixes).map(String::as_str));
+        if prefixes.is_empty() {
+            return self.beyond_queues(&format!("{what} without a key prefix (`user set --key-prefix`)"));
+        }
+        Status::permission_denied(format!(
+            "{self} may not {what}: the user is limited to the keys under {}",
+            prefixes.join(", ")
+        ))
     }
 
     /// The name in the audit log; empty without TLS.
@@ -115,7 +154,9 @@ impl fmt::Display for Principal {
             Principal::Unknown => f.write_str("a caller without a certificate"),
             Principal::Node(node) => write!(f, "{node}"),
             Principal::OfEtcd { name, .. } => write!(f, "the certificate of {name:?}"),
-            Principal::Client { name, role, .. } => write!(f, "{name} ({role})"),
+            Principal::Client { name, grant } => {
+                write!(f, "{name} ({})", Vec::from_iter(grant.roles.iter().map(|role| role.as_str())).join(", "))
+            }
         }
     }
 }

@@ -17,15 +17,19 @@ pub(crate) enum Resource {
     Observers,
     Watches,
     RequestBytes,
+    WaitingConnections,
+    WaitingClaims,
 }
 
 /// The limit and the name of each [`Resource`], in their order.
-const LIMITS: [(usize, &str); 5] = [
+const LIMITS: [(usize, &str); 7] = [
     (512, "connections with calls"),
     (8_192, "open calls and streams"),
     (64, "streams of observations"),
     (50_000, "watches of keys"),
     (128 << 20, "bytes of unanswered requests"),
+    (448, "connections that wait for jobs"),
+    (7_168, "claims that wait"),
 ];
 
 /// Returns its share of a resource when it is dropped.

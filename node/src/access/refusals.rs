@@ -13,7 +13,7 @@ const EVERY: Duration = Duration::from_secs(10);
 const LINES_MAX: u32 = 20;
 
 #[derive(Debug, Default)]
-pub(super) struct Refusals(Mutex<Recent>);
+pub(crate) struct Refusals(Mutex<Recent>);
 
 #[derive(Debug, Default)]
 struct Recent {
@@ -22,7 +22,7 @@ struct Recent {
 }
 
 impl Refusals {
-    pub(super) fn log(&self, address: Option<SocketAddr>, why: &str) {
+    pub(crate) fn log(&self, address: Option<SocketAddr>, why: &str) {
         let mut recent = self.0.lock().expect("no holder panics");
         if recent.since.is_none_or(|since| since.elapsed() >= EVERY) {
             if let Some(more) = recent.count.checked_sub(LINES_MAX).filter(|more| *more > 0) {
@@ -33,7 +33,7 @@ impl Refusals {
         recent.count = recent.count.saturating_add(1);
         if recent.count <= LINES_MAX {
             let address = address.map_or_else(|| "an unknown address".to_owned(), |address| address.to_string());
-            warn!("refused {address}: {why}");
+            warn!("refused {address}: {}", raftdeck_shared::calls::cut_error(why));
         }
     }
 }

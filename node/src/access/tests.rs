@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use raftdeck_access::Grant;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{identity::Role, wire::DESCRIPTORS};
 
@@ -12,7 +13,7 @@ use super::*;
 /// Every call of the descriptors, with a column for each role.
 fn table() -> String {
     let mut table = String::from(
-        "| call | viewer | submitter | worker | operator | admin | by queue |\n|---|---|---|---|---|---|---|\n",
+        "| call | viewer | submitter | worker | operator | admin | by queue | by prefix |\n|---|---|---|---|---|---|---|---|\n",
     );
     for file in FileDescriptorSet::decode(&**DESCRIPTORS).unwrap().file {
         for service in &file.service {
@@ -25,10 +26,11 @@ fn table() -> String {
                 }
                 write!(table, "| {service}.{method} |").unwrap();
                 for role in Role::ALL {
-                    let client = Principal::Client { name: "a".into(), role, queues: Default::default() };
+                    let client = Principal::Client { name: "a".into(), grant: Grant::of(role).into() };
                     table += if client.check(&path).is_ok() { " ✓ |" } else { " |" };
                 }
-                table += if permissions::respects_queues(&path) { " ✓ |\n" } else { " |\n" };
+                table += if permissions::respects_queues(&path) { " ✓ |" } else { " |" };
+                table += if permissions::respects_prefixes(&path) { " ✓ |\n" } else { " |\n" };
             }
         }
     }
@@ -57,7 +59,7 @@ fn nodes_work_and_do_not_administer() {
         (&node, "/raftdeck.v1.Jobs/Claim", true),
         (&node, "/raftdeck.v1.Admin/AddMember", false),
         (
-            &Principal::Client { name: "a".into(), role: Role::Admin, queues: Default::default() },
+            &Principal::Client { name: "a".into(), grant: Grant::of(Role::Admin).into() },
             "/raftdeck.v1.Peer/Exchange",
             false,
         ),
@@ -71,10 +73,42 @@ fn nodes_work_and_do_not_administer() {
 
 #[test]
 fn a_node_with_several_groups_serves_no_jobs_before_it_has_the_users() {
-    let client = Principal::Client { name: "a".into(), role: Role::Worker, queues: Default::default() };
+    let client = Principal::Client { name: "a".into(), grant: Grant::of(Role::Worker).into() };
     for (groups, may) in [(1, true), (2, false)] {
         let checks = caller::Checks::new(&vec![crate::handle::channel().0; groups]);
         let caller = Caller::new(client.clone(), None, Some(checks.into()));
         assert_eq!(caller.check("/raftdeck.v1.Jobs/Claim").is_ok(), may);
     }
+}
+
+#[test]
+fn an_admin_with_prefixes_has_no_way_to_other_keys() {
+    let grant = Grant { key_prefixes: ["a/".into()].into(), ..Grant::of(Role::Admin) };
+    let admin = Principal::Client { name: "a".into(), grant: grant.into() };
+    for (path, may) in [
+        ("/etcdserverpb.KV/Txn", true),
+        ("/raftdeck.v1.Jobs/SetSchedule", true),
+        ("/raftdeck.v1.Admin/LogRange", true),
+        ("/raftdeck.v1.Admin/Backup", false),
+        ("/raftdeck.v1.Access/ChangeUser", false),
+        ("/etcdserverpb.KV/Compact", false),
+        ("/etcdserverpb.Maintenance/Snapshot", false),
+        ("/etcdserverpb.Auth/UserAdd", false),
+    ] {
+        assert_eq!(admin.check(path).is_ok(), may, "{path}");
+    }
+}
+
+#[test]
+fn a_disabled_name_is_refused_also_in_a_certificate_of_another_authority() {
+    let (handle, inbox) = crate::handle::channel();
+    let principal = Principal::OfEtcd { name: "app".into(), is_trusted: true };
+    let mut caller = Caller::new(principal, None, Some(caller::Checks::new(&[handle]).into()));
+    caller.is_at_etcd_port = true;
+    let put = || caller.enter(&mut tonic::codegen::http::Request::post("/etcdserverpb.KV/Put").body(()).unwrap());
+    let open = put().unwrap();
+    let disable = raftdeck_access::Op { user: "app".into(), change: raftdeck_access::Change::Disable };
+    inbox.users.send_modify(|users| users.apply(&disable, raftdeck_machine::At { index: 1, now_ms: 1 }).unwrap());
+    assert_eq!(put().unwrap_err().message(), "user app is disabled");
+    assert!(open.caller.check_unchanged().is_err());
 }

@@ -11,6 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use raftdeck_access::Grant;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     certificate::{Certificate, Files, provider},
@@ -127,7 +128,7 @@ impl Tls {
         }
         Ok(match identity.owner {
             Owner::Node(node) => Principal::Node(node),
-            Owner::Client { name, role } => Principal::Client { name: name.into(), role, queues: Arc::default() },
+            Owner::Client { name, role } => Principal::Client { name: name.into(), grant: Grant::of(role).into() },
         })
     }
 

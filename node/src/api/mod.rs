@@ -62,13 +62,15 @@ pub(crate) async fn serve(
         tokio::spawn(jobs::http::serve(http, forwarder.clone(), gate.clone(), stop.clone()));
     }
     let bulk = BulkActionsServer::new(BulkService { forwarder: forwarder.clone(), stop: stop.clone() });
+    let stores: Arc<[etcd::Store]> = groups.iter().map(|group| group.keys.clone()).collect();
     let routes = groups.iter().map(|GroupParts { context, state_db, keys }| {
         let jobs = JobsServer::new(JobsService::new(&forwarder))
             .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
-        let admin = AdminServer::new(admin::AdminService::new(Arc::clone(context), state_db.clone(), keys.clone()))
-            .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
+        let admin =
+            AdminServer::new(admin::AdminService::new(Arc::clone(context), state_db.clone(), Arc::clone(&stores)))
+                .max_decoding_message_size(API_MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(API_MESSAGE_BYTES_MAX);
         let placement =
             groups::GroupsService { context: Arc::clone(first), forwarder: forwarder.clone(), stop: stop.clone() };
         etcd::services(keys)

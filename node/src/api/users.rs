@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_access::{Change, Op, Refusal, Role, Token, User};
+use raftdeck_access::{Change, Grant, Op, Refusal, Role, Token, User};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
 use raftdeck_replica::group;
@@ -21,6 +21,10 @@ use crate::{
 /// Longest lifetime of a token: ten years.
 const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
 
+/// Maximum of the key prefixes of a user, and of their lengths. Each of its operations on keys has them in the log.
+const KEY_PREFIXES_MAX: usize = 16;
+const KEY_PREFIX_BYTES_MAX: usize = 256;
+
 /// Has the context of group 1, where the users are.
 #[derive(Debug)]
 pub(super) struct AccessService(pub(super) Arc<NodeContext>);
@@ -29,7 +33,8 @@ pub(super) struct AccessService(pub(super) Arc<NodeContext>);
 impl Access for AccessService {
     async fn users(&self, _: Request<wire::UsersRequest>) -> Result<Response<wire::UsersReply>, Status> {
         call::until_readable(&self.0, 0).await?;
-        let users = self.0.handle.users().iter().map(|(name, user)| user_to_wire(name, user)).collect();
+        let all = self.0.handle.users();
+        let users = all.iter().map(|(name, user)| user_to_wire(name, user, all.grant(name))).collect();
         Ok(Response::new(wire::UsersReply { users }))
     }
 
@@ -69,14 +74,7 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
     // Errors repeat neither a wrong name nor a wrong id: either may be a token in the wrong place.
     check_name("user", &request.name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?;
     Ok(match request.change.as_ref().ok_or("the request has no change")? {
-        Asked::Set(wire::Grant { role, queues }) => {
-            if queues.len() > NAMES_MAX {
-                return Err(format!("the user has {} queues, the limit is {NAMES_MAX}", queues.len()));
-            }
-            queues.iter().try_for_each(|queue| check_queue_name(queue)).map_err(|invalid| invalid.to_string())?;
-            let role = role.parse().map_err(|expected| format!("role is {role:?}, {expected}"))?;
-            Change::Set { role, queues: queues.iter().map(Into::into).collect() }
-        }
+        Asked::Set(asked) => Change::set(grant(asked)?),
         Asked::Disable(_) => Change::Disable,
         Asked::Remove(_) => Change::Remove,
         Asked::CreateTokenMs(ms @ 1..=TOKEN_MS_MAX) => {
@@ -95,20 +93,58 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
     })
 }
 
+fn grant(asked: &wire::Grant) -> Result<Grant, String> {
+    let wire::Grant { queues, key_prefixes, .. } = asked;
+    for (what, count, limit) in [
+        ("roles", asked.roles.len(), Role::ALL.len()),
+        ("queues", queues.len(), NAMES_MAX),
+        ("key prefixes", key_prefixes.len(), KEY_PREFIXES_MAX),
+    ] {
+        if count > limit {
+            return Err(format!("the user has {count} {what}, the limit is {limit}"));
+        }
+    }
+    queues.iter().try_for_each(|queue| check_queue_name(queue)).map_err(|invalid| invalid.to_string())?;
+    for prefix in key_prefixes {
+        if !(1..=KEY_PREFIX_BYTES_MAX).contains(&prefix.len()) {
+            return Err(format!("key prefix is {} bytes, the limits are 1 to {KEY_PREFIX_BYTES_MAX}", prefix.len()));
+        }
+        if prefix.contains(char::is_control) {
+            return Err(format!("key prefix is {prefix:?}, expected no control characters"));
+        }
+    }
+    // A program that reads a user and changes only `role` must not leave it with its old roles.
+    if !asked.role.is_empty() && !asked.all_roles().contains(&asked.role) {
+        return Err(format!("role is {:?}, expected one of `roles` or none", asked.role));
+    }
+    let roles =
+        asked.all_roles().iter().map(|role| role.parse().map_err(|expected| format!("role is {role:?}, {expected}")));
+    Ok(Grant {
+        roles: roles.collect::<Result<_, _>>()?,
+        queues: queues.iter().map(Into::into).collect(),
+        key_prefixes: key_prefixes.iter().cloned().collect(),
+    })
+}
+
 /// Returns whether the user may be unable to manage users after this change.
 fn removes_admin(change: &Change) -> bool {
     match change {
         Change::Set { role, queues } => *role != Role::Admin || !queues.is_empty(),
+        Change::Grant(grant) => !grant.roles.contains(&Role::Admin) || grant.is_limited(),
         Change::Disable | Change::Remove => true,
         Change::AddToken(_) | Change::RevokeToken { .. } => false,
     }
 }
 
-fn user_to_wire(name: &str, user: &User) -> wire::User {
-    let grant =
-        wire::Grant { role: user.role.to_string(), queues: user.queues.iter().map(ToString::to_string).collect() };
+fn user_to_wire(name: &str, user: &User, grant: Option<Grant>) -> wire::User {
+    let grant = grant.map(|grant| wire::Grant {
+        role: grant.main_role().to_string(),
+        roles: grant.roles.iter().filter(|_| grant.roles.len() > 1).map(ToString::to_string).collect(),
+        queues: grant.queues.iter().map(ToString::to_string).collect(),
+        key_prefixes: grant.key_prefixes.into_iter().collect(),
+    });
     let tokens = user.tokens.iter().map(token_to_wire).collect();
-    wire::User { name: name.to_owned(), grant: Some(grant), disabled: user.is_disabled, tokens }
+    wire::User { name: name.to_owned(), grant, disabled: user.is_disabled, tokens }
 }
 
 fn token_to_wire(token: &Token) -> wire::TokenInfo {

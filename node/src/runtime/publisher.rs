@@ -79,6 +79,7 @@ impl Publisher {
             is_refilling: is_refilling(raft),
             is_set_back,
             keys_in_flight: replica.machine().service().keys.in_flight(),
+            replicates_audit: replica.replicates_audit(),
             health: scheduler.health(),
         };
         inbox.replica_state.send_if_modified(|known| {

@@ -155,7 +155,11 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
         let _ = frames.try_send(gather(first, &mut waiting, &mut pending));
         let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
         let opened = match whose {
-            Whose::Own => jobs(channel).calls(outgoing.map(|frame| wire::CallFrame { calls: frame.calls })).await,
+            Whose::Own => {
+                jobs(channel)
+                    .calls(outgoing.map(|frame| wire::CallFrame { calls: frame.calls, refused: Vec::new() }))
+                    .await
+            }
             Whose::Forwarded => {
                 GroupsClient::new(channel).max_decoding_message_size(FORWARD_BYTES_MAX).forward_calls(outgoing).await
             }

@@ -9,6 +9,13 @@ pub struct Grant {
     /// empty: all
     #[prost(string, repeated, tag = "2")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Instead of `role`, which in a reply is the last of these. Leave `role` empty when you send these two fields: a leader before
+    /// release 0.4.0 then refuses the request instead of ignoring them.
+    #[prost(string, repeated, tag = "70")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// empty: all keys, or none if there are `queues`
+    #[prost(string, repeated, tag = "71")]
+    pub key_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UsersRequest {}
@@ -721,8 +728,12 @@ pub struct BulkReply {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallFrame {
+    /// at most 1024
     #[prost(message, repeated, tag = "1")]
     pub calls: ::prost::alloc::vec::Vec<Call>,
+    /// never sent: the receiver's decoder puts the answers here for calls that are too large to decode
+    #[prost(message, repeated, tag = "70")]
+    pub refused: ::prost::alloc::vec::Vec<Answer>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AnswerFrame {
@@ -878,6 +889,9 @@ pub struct KeysRequest {
     pub operation: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
+    /// its note for the audit log, if it has one; likewise
+    #[prost(bytes = "bytes", tag = "70")]
+    pub audit: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeysReply {
@@ -4734,6 +4748,9 @@ pub struct ForwardFrame {
     /// earlier calls whose callers have gone; of these, a claim that waits gets no job
     #[prost(uint64, repeated, tag = "3")]
     pub cancelled: ::prost::alloc::vec::Vec<u64>,
+    /// as in `CallFrame`
+    #[prost(message, repeated, tag = "70")]
+    pub refused: ::prost::alloc::vec::Vec<Answer>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -4836,6 +4853,11 @@ pub struct Origin {
     /// empty: all
     #[prost(string, repeated, tag = "4")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// if it has more than `role`
+    #[prost(string, repeated, tag = "70")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "71")]
+    pub key_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -6804,6 +6826,21 @@ pub struct OperatorRequest {
     /// instead of `request`
     #[prost(message, optional, tag = "41")]
     pub bulk: ::core::option::Option<BulkAction>,
+    /// likewise: what a command did to the node's process, on its machine
+    #[prost(string, tag = "70")]
+    pub local_command: ::prost::alloc::string::String,
+    /// that `request` lacks, each as NAME=VALUE; never a payload, a value or a secret
+    #[prost(string, repeated, tag = "71")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// done, refused, begun or unknown; empty from releases before 0.4.0
+    #[prost(string, tag = "72")]
+    pub outcome: ::prost::alloc::string::String,
+    /// why it was refused, or what it did
+    #[prost(string, tag = "73")]
+    pub detail: ::prost::alloc::string::String,
+    /// of its entry in the audit log. Entries are ordered by it
+    #[prost(string, tag = "74")]
+    pub id: ::prost::alloc::string::String,
     #[prost(
         oneof = "operator_request::Request",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 40"
@@ -7299,6 +7336,9 @@ pub struct KeysSummary {
     /// `FindKeys` only: `from` of the next call; empty after the last key
     #[prost(bytes = "bytes", tag = "13")]
     pub next: ::prost::bytes::Bytes,
+    /// not every viewer may see these rows
+    #[prost(bool, tag = "70")]
+    pub guarded: bool,
 }
 /// A client that holds a lock or waits for it. An election is a lock, too.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -7380,10 +7420,38 @@ pub struct AuditRequest {
     #[prost(uint32, tag = "1")]
     pub limit: u32,
 }
+/// An empty field matches every entry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchAuditRequest {
+    /// 1 to 1000
+    #[prost(uint32, tag = "1")]
+    pub limit: u32,
+    /// the id of the oldest entry of the previous page
+    #[prost(string, tag = "2")]
+    pub before: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub outcome: ::prost::alloc::string::String,
+    /// a part of the entry's description, in any case
+    #[prost(string, tag = "5")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub since_ms: u64,
+    /// inclusive
+    #[prost(uint64, tag = "7")]
+    pub until_ms: u64,
+    /// also events, and ranges of keys that applications have deleted
+    #[prost(bool, tag = "8")]
+    pub with_applications: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuditReply {
     #[prost(message, repeated, tag = "1")]
     pub requests: ::prost::alloc::vec::Vec<Observation>,
+    /// older entries match, too. A page also ends at 2 MiB
+    #[prost(bool, tag = "70")]
+    pub more: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {
@@ -8422,6 +8490,29 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Audit"));
             self.inner.unary(req, path, codec).await
         }
+        /// The last matching entries that this node has: its own, and those of its replicas. Oldest first. Merge the replies of all nodes
+        /// by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
+        pub async fn search_audit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchAuditRequest>,
+        ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftdeck.v1.Admin/SearchAudit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("raftdeck.v1.Admin", "SearchAudit"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sends a copy of this node's state as of one entry: a header, then the bytes of the database. Any node can do it; the
         /// caller asks a follower, so that the leader has no work. One backup at a time.
         pub async fn backup(
@@ -8683,6 +8774,14 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::AuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status>;
+        /// The last matching entries that this node has: its own, and those of its replicas. Oldest first. Merge the replies of all nodes
+        /// by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
+        async fn search_audit(
+            &self,
+            request: tonic::Request<super::SearchAuditRequest>,
+        ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
         /// Server streaming response type for the Backup method.
         type BackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupPart, tonic::Status>,
@@ -9069,6 +9168,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AuditSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftdeck.v1.Admin/SearchAudit" => {
+                    #[allow(non_camel_case_types)]
+                    struct SearchAuditSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::SearchAuditRequest>
+                    for SearchAuditSvc<T> {
+                        type Response = super::AuditReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchAuditRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::search_audit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SearchAuditSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

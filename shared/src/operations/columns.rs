@@ -30,7 +30,7 @@ pub struct Permission {
 /// The queues that a request uses.
 #[derive(Clone, Copy, Debug)]
 pub enum Queues<'a> {
-    /// It names none. A job lease stems from a claim that was checked.
+    /// It names none. A job lease stems from a claim that was checked, and the leader reads the jobs that are to be deleted.
     None,
     /// An empty name stands for all queues.
     Named(&'a str),

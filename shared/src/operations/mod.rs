@@ -215,7 +215,7 @@ declare! { $ |r, n|
         groups: all(n), audit: Audit::ChangeSchedule(r.clone()),
     }
     delete: Delete(DeleteRequest) -> DeleteReply {
-        roles: OPERATORS, by_queue: false, queues: Queues::All,
+        roles: OPERATORS, by_queue: true, queues: Queues::None,
         groups: jobs(r.ids.iter().copied(), n), audit: Audit::DeleteJobs(r.ids.len() as u64),
     }
     event: Event(EventRequest) -> EventReply {

@@ -6,22 +6,76 @@ use raftdeck_control::{
     cluster::{Target, View, one_node},
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
-    text::{clock, day},
+    text::{clock, day, duration, ms, now_ms},
 };
 use raftdeck_shared::{
+    audit::{self, Page},
     describe::describe,
+    moment,
     plain::plain,
-    wire::{Observation, observation::What},
+    wire::{SearchAuditRequest, observation::What},
 };
 use serde_json::json;
 
 use crate::Out;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Audit {
     /// Number of requests
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub(super) lines: u32,
+    lines: u32,
+    /// Show only the requests of this user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Show only the requests whose line contains this text, in any case
+    #[arg(long = "match", value_name = "TEXT")]
+    text: Option<String>,
+    /// Show only the requests with this outcome
+    #[arg(long, value_parser = audit::OUTCOMES)]
+    outcome: Option<String>,
+    /// Begin at this time (RFC 3339), or so long ago, such as 2h
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<u64>,
+    /// End at this time, or so long ago
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<u64>,
+    /// Show the page before the entry with this id
+    #[arg(long, value_name = "ID", value_parser = audit::parse_id)]
+    before: Option<String>,
+    /// Include the traffic of applications: events, and the ranges of keys that they delete
+    #[arg(long)]
+    all: bool,
+    #[arg(skip)]
+    hides_keys: bool,
+}
+
+impl Audit {
+    /// A report is passed on, so it gets no names of keys.
+    pub(super) fn for_report(lines: u32) -> Audit {
+        Audit { lines, hides_keys: true, ..Audit::default() }
+    }
+
+    fn search(&self) -> SearchAuditRequest {
+        SearchAuditRequest {
+            limit: self.lines,
+            before: self.before.clone().unwrap_or_default(),
+            user: self.user.clone().unwrap_or_default(),
+            outcome: self.outcome.clone().unwrap_or_default(),
+            text: self.text.clone().unwrap_or_default(),
+            since_ms: self.since.unwrap_or(0),
+            // In a request, 0 means no end.
+            until_ms: self.until.map_or(0, |until_ms| until_ms.max(1)),
+            with_applications: self.all,
+        }
+    }
+}
+
+fn time(text: &str) -> Result<u64, &'static str> {
+    let ago = || duration(text).ok().map(|ago| now_ms().saturating_sub(ms(ago)));
+    moment::parse(text)
+        .ok()
+        .or_else(ago)
+        .ok_or("expected a time such as 2026-03-01T09:00:00Z, or a duration such as 2h")
 }
 
 impl Execute for Audit {
@@ -37,24 +91,40 @@ impl Execute for Audit {
 async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let (reached, silent): (Vec<_>, Vec<_>) = view.rows.iter().partition(|row| row.status.is_some());
+    let search = &args.search();
     let asked = reached
         .into_iter()
-        .map(|row| async move { (row, one_node::audit(&target.credentials, &row.member.api, args.lines).await) });
-    let (mut requests, mut missing) = (Vec::new(), Vec::from_iter(silent.iter().map(|row| row.name())));
+        .map(|row| async move { (row, one_node::audit(&target.credentials, &row.member.api, search).await) });
+    let mut page = Page::new(search);
+    let mut missing = Vec::from_iter(silent.iter().map(|row| row.name()));
     for (row, reply) in join_all(asked).await {
         match reply {
-            Ok(reply) => requests.extend(reply.requests),
+            Ok(reply) => page.merge(reply, &|node| view.name_of(node.0)),
             Err(status) if one_node::refused(&status) => return Err(one_node::why(&status).into()),
             Err(_) => missing.push(row.name()),
         }
     }
-    requests.sort_by_key(|request: &Observation| request.at_ms);
-    for request in &requests[requests.len().saturating_sub(args.lines as usize)..] {
+    let mut page = page.finish();
+    if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
+        target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
+    }
+    for request in &mut page.requests {
+        if let Some(What::Operator(asked)) = &mut request.what
+            && args.hides_keys
+        {
+            audit::hide_keys(asked);
+        }
         let text = plain(&describe(request, &|node| view.name_of(node.0)).unwrap_or_default());
-        let Some(What::Operator(operator)) = &request.what else { continue };
+        let Some(operator) = audit::request(request) else { continue };
+        let typed = match (&operator.bulk, &operator.request) {
+            (Some(bulk), _) => json!({ "bulk": bulk }),
+            (None, Some(typed)) => json!(typed),
+            (None, None) => json!({ "local_command": operator.local_command }),
+        };
         let json = json!({
             "at_ms": request.at_ms, "node": view.name_of(request.node), "principal": operator.principal,
-            "from": operator.from, "text": text, "request": operator.bulk.as_ref().map_or(json!(operator.request), |bulk| json!({ "bulk": bulk })),
+            "from": operator.from, "text": text, "request": typed, "arguments": operator.arguments,
+            "outcome": operator.outcome, "detail": operator.detail, "id": operator.id,
         });
         out.print(&json, || format!("{} {}  {text}", day(request.at_ms), clock(request.at_ms)))?;
     }

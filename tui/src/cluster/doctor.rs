@@ -69,7 +69,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
         ("queues.json", output_of(Queues {}, target, Format::Json).await),
         ("limits.json", output_of(Limits {}, target, Format::Json).await),
         ("faults.json", output_of(Faults {}, target, Format::Json).await),
-        ("audit.json", output_of(Audit { lines: AUDIT_LINES }, target, Format::Json).await),
+        ("audit.json", output_of(Audit::for_report(AUDIT_LINES), target, Format::Json).await),
         ("certificates.json", output_of(cert::List {}, target, Format::Json).await),
         ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).await),
     ]);

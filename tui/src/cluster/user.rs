@@ -12,7 +12,7 @@ use raftdeck_control::{
     text::{
         Table, count, day, duration, ms,
         row::Row,
-        users::{queue_list, user_row},
+        users::{describe_grant, role_list, user_row},
     },
 };
 use raftdeck_shared::{
@@ -28,14 +28,30 @@ use crate::Out;
 pub struct Set {
     /// Name of the user
     name: String,
-    /// Role of the user: viewer, submitter, worker, operator or admin
-    #[arg(long)]
-    role: Role,
+    /// Roles of the user: viewer, submitter, worker, operator or admin
+    #[arg(long, value_name = "ROLE,..", value_delimiter = ',', required = true)]
+    role: Vec<Role>,
     /// Limit the user to these queues [default: all]
     #[arg(long, value_name = "QUEUE,..", value_delimiter = ',')]
     queue: Vec<String>,
+    /// Limit the user to the keys with these prefixes [default: all keys, or none with --queue]
+    #[arg(long, value_name = "PREFIX,..", value_delimiter = ',')]
+    key_prefix: Vec<String>,
     #[arg(skip)]
     condition: Condition<Option<wire::User>>,
+}
+
+impl Set {
+    fn grant(&self) -> wire::Grant {
+        let mut grant =
+            wire::Grant { queues: self.queue.clone(), key_prefixes: self.key_prefix.clone(), ..Default::default() };
+        match &self.role[..] {
+            [role] if self.key_prefix.is_empty() => grant.role = role.to_string(),
+            // An older leader refuses a grant without `role`. With it, that leader would ignore the prefixes.
+            roles => grant.roles = roles.iter().map(Role::to_string).collect(),
+        }
+        grant
+    }
 }
 
 impl Execute for Set {
@@ -51,15 +67,15 @@ impl Execute for Set {
         let preview = Preview {
             question: format!("Set the role and the queues of user {}?", self.name),
             now: summary(old.as_ref()),
-            after: format!("role {}; queues: {}; also on open connections", self.role, queue_list(&self.queue)),
+            after: format!("{}; also on open connections", describe_grant(&self.grant())),
             ..Preview::default()
         };
         Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let grant = wire::Grant { role: self.role.to_string(), queues: self.queue.clone() };
-        let done = format!("has the role {}; queues: {}", self.role, queue_list(&self.queue));
+        let grant = self.grant();
+        let done = format!("has the {}", describe_grant(&grant));
         change_user(context, &self.name, &self.condition, Change::Set(grant), &done).await
     }
 }
@@ -206,8 +222,15 @@ impl Execute for RevokeToken {
     }
 }
 
-const TABLE: Table<5> = Table {
-    columns: [("USER", "user"), ("ROLE", "role"), ("DISABLED", "disabled"), ("QUEUES", "queues"), ("TOKENS", "tokens")],
+const TABLE: Table<6> = Table {
+    columns: [
+        ("USER", "user"),
+        ("ROLE", "role"),
+        ("DISABLED", "disabled"),
+        ("QUEUES", "queues"),
+        ("KEYS", "keys"),
+        ("TOKENS", "tokens"),
+    ],
     short: None,
     optional: &[],
 };
@@ -224,7 +247,7 @@ fn summary(user: Option<&wire::User>) -> String {
         return "disabled".into();
     }
     let grant = user.grant.clone().unwrap_or_default();
-    format!("role {}; queues: {}; {}", grant.role, queue_list(&grant.queues), count(user.tokens.len(), "token"))
+    format!("{}; {}", describe_grant(&grant), count(user.tokens.len(), "token"))
 }
 
 async fn change_user(
@@ -254,15 +277,17 @@ async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
 /// A user as JSON and as a row of the table.
 fn describe(user: wire::User) -> (Value, Row) {
     let mut row = user_row(&user);
-    let wire::Grant { role, queues } = user.grant.unwrap_or_default();
+    let grant = user.grant.unwrap_or_default();
     let tokens: Vec<_> =
         user.tokens.iter().map(|token| json!({ "id": token.id, "expires_ms": token.expires_ms })).collect();
-    let value =
-        json!({ "name": user.name, "role": role, "disabled": user.disabled, "queues": queues, "tokens": tokens });
+    let value = json!({
+        "name": user.name, "role": grant.role, "roles": grant.all_roles(), "disabled": user.disabled,
+        "queues": grant.queues, "key_prefixes": grant.key_prefixes, "tokens": tokens,
+    });
     let tokens: Vec<_> =
         user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))).collect();
     if user.disabled {
-        row = row.field("disabled", "yes").field("role", role);
+        row = row.field("disabled", "yes").field("role", role_list(grant.all_roles()));
     }
     // The console counts the tokens, because it has a list of its own for them.
     row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });

@@ -105,8 +105,11 @@ async fn a_worker_for_one_group_works_through_any_node() {
         group,
         request: Some(request),
     });
-    let mut answers =
-        one.calls(tokio_stream::iter([wire::CallFrame { calls: calls.to_vec() }])).await.unwrap().into_inner();
+    let mut answers = one
+        .calls(tokio_stream::iter([wire::CallFrame { calls: calls.to_vec(), ..Default::default() }]))
+        .await
+        .unwrap()
+        .into_inner();
     let mut answer = async || answers.message().await.unwrap().unwrap().answers.remove(0).outcome.unwrap();
     let Outcome::Ack(acked) = answer().await else { panic!("expected the ack") };
     assert_eq!(acked.settled.iter().filter(|settled| settled.state() == JobState::Completed).count(), 4);
@@ -142,7 +145,7 @@ async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_cal
             (0..520).map(|_| call::Request::Claim(claim(50_000))).chain([call::Request::Submit(submit.clone())]);
         let calls =
             (1..).zip(requests).map(|(number, request)| wire::Call { number, group: 0, request: Some(request) });
-        let frame = wire::CallFrame { calls: calls.collect() };
+        let frame = wire::CallFrame { calls: calls.collect(), ..Default::default() };
         let mut answers = plain.calls(tokio_stream::iter([frame])).await.unwrap().into_inner();
         let is_submit = |answer: &wire::Answer| matches!(answer.outcome, Some(Outcome::Submit(_)));
         let submitted = async { while !answers.message().await.unwrap().unwrap().answers.iter().any(is_submit) {} };

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 
 use super::users::add_user;
 
-const JSON: &str = "Content-Type: application/json";
+pub(super) const JSON: &str = "Content-Type: application/json";
 
 /// Sends `METHOD PATH` to a node. Returns the status and the body.
-fn send(cluster: &Cluster, place: usize, line: &str, headers: &[&str], body: &str) -> (u16, Value) {
+pub(super) fn send(cluster: &Cluster, place: usize, line: &str, headers: &[&str], body: &str) -> (u16, Value) {
     let (method, path) = line.split_once(' ').unwrap();
     let node = &cluster.file.nodes[place];
     let address = if path.starts_with("/v3") { &node.etcd } else { &node.http };

@@ -209,7 +209,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     let is_on_n1 = secure.call(&["groups", "--json"]).json()[1]["replicas"][0] == "n1";
     let moving = if is_on_n1 { "move 2 n1 n2 --json" } else { "move 2 n2 n1 --json" };
     for line in [
-        "user set a --role worker --queue q --json",
+        "user set a --role worker --queue q --key-prefix a --json",
         "token create a --json",
         "user list --json",
         "status --json",

@@ -1,6 +1,7 @@
 //! Tests that need real processes: SIGKILL, sockets, files, and the programs that jobs run.
 
 mod as_one;
+mod audit;
 mod backlog;
 mod backup;
 mod bad_input;
@@ -22,6 +23,7 @@ mod etcd_moving;
 mod etcd_on_disk;
 mod faults;
 mod founding;
+mod grants;
 mod groups;
 mod handlers;
 mod http;
@@ -29,6 +31,7 @@ mod journal;
 pub(crate) mod json;
 mod key_client;
 mod large_keys;
+mod large_requests;
 mod link;
 mod lock;
 mod members;
@@ -41,6 +44,7 @@ mod pipelines;
 mod queries;
 mod routing;
 mod schedules;
+mod secrets;
 mod security;
 mod stopping;
 mod tab;

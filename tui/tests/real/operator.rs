@@ -177,7 +177,7 @@ async fn a_rolling_restart_fails_no_submit() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_requests_of_operators_are_logged_and_observed_with_their_sender() {
     let cluster = Cluster::start(1, "");
-    for command in [&["pause", "mail"][..], &["snapshot", "n1"], &["disk", "n1", "--low"], &["heal"]] {
+    for command in [&["pause", "mail"][..], &["snapshot", "n1"], &["disk", "n1", "--low", "--for", "1m"], &["heal"]] {
         assert_eq!(cluster.call(command).code, 0, "{command:?}");
     }
     let mut admin = AdminClient::new(channel(&cluster.file.nodes[0].api.to_string()).unwrap());
@@ -193,7 +193,9 @@ async fn the_requests_of_operators_are_logged_and_observed_with_their_sender() {
     }
     let log = std::fs::read_to_string(cluster.path("n1/node.log")).unwrap();
     let requests =
-        ["pause queue mail", "compact its log", "inject a fault: low disk space", "heal faults"].iter().zip(&seen);
+        ["pause queue mail", "compact its log", "inject a fault: low disk space (for_ms=60000)", "heal faults"]
+            .iter()
+            .zip(&seen);
     for (request, seen) in requests {
         assert!(seen.starts_with("127.0.0.1:") && seen.ends_with(&format!(" asked n1 to {request}")), "{seen}");
         assert!(log.contains(seen), "{seen}: {log}");

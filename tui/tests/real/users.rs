@@ -23,17 +23,17 @@ pub(crate) fn add_user(cluster: &Cluster, name: &str, role: &str, queues: &[&str
     cluster.call(&["token", "create", name, "--json"]).json()["token"].as_str().unwrap().to_owned()
 }
 
-fn call(cluster: &Cluster, token: &str, line: &str) -> CallOutput {
+pub(super) fn call(cluster: &Cluster, token: &str, line: &str) -> CallOutput {
     CallOutput::of(&cluster.command(&Vec::from_iter(line.split(' '))).env("RAFTDECK_TOKEN", token).output().unwrap())
 }
 
-fn connect(cluster: &Cluster, token: &str) -> Channel {
+pub(super) fn connect(cluster: &Cluster, token: &str) -> Channel {
     let credentials = Credentials::with_token(&cluster.path("certs").join(AUTHORITIES), token).unwrap();
     credentials.channel(&cluster.file.nodes[0].api.to_string()).unwrap()
 }
 
 #[track_caller]
-fn assert_refused(output: &CallOutput, why: &str) {
+pub(super) fn assert_refused(output: &CallOutput, why: &str) {
     assert!(output.code == 1 && output.err.contains(why), "expected {why:?}, got {output:?}");
 }
 
@@ -103,7 +103,7 @@ async fn a_user_with_limited_queues_neither_sees_nor_changes_others() {
     assert_eq!(alice("cancel 2").code, 0);
 }
 
-fn claim() -> wire::ClaimRequest {
+pub(super) fn claim() -> wire::ClaimRequest {
     wire::ClaimRequest {
         worker: "w".into(),
         handlers: vec!["bench".into()],
@@ -181,7 +181,7 @@ async fn calls_that_began_before_a_lockout_do_nothing_after_it() {
         admin(eve).status(wire::StatusRequest::default()).await.unwrap();
         cluster.call(&["user", "disable", "eve", "--json"]).json();
         cluster.call(&["submit", "bench", "secret", "--json"]).json();
-        let change = Some(Change::Set(wire::Grant { role: "admin".into(), queues: Vec::new() }));
+        let change = Some(Change::Set(wire::Grant { role: "admin".into(), ..Default::default() }));
         request.send(wire::ChangeUserRequest { name: "eve".into(), change }).await.unwrap();
         drop(request);
     };

@@ -40,11 +40,15 @@ impl Guard {
         // Nodes write these operations on jobs by themselves.
         let is_unasked = op.as_jobs().is_some() && op.format() >= Feature::SteadyTime.since();
         let awaited = if is_unasked { replica.awaited_upgrade() } else { None };
+        // A node that is down and older could neither catch up nor enforce such a grant.
+        let needs_all =
+            matches!(op, Op::Users(_) | Op::Audited(_) | Op::Record(_)) && op.format() >= Feature::Grants.since();
+        let awaited = if needs_all { replica.unconfirmed_reader(op.format()) } else { awaited };
         let older = awaited.or_else(|| replica.older_member(op.format()));
         let checked = older.map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
         let checked = checked.and_then(|()| check_leases(replica, op, user));
         let checked = checked.and_then(|()| self.check_handlers(replica, op));
-        let adds_keys = matches!(op, Op::Keys(op) if op.adds());
+        let adds_keys = matches!(op.bare(), Op::Keys(op) if op.adds());
         let full = adds_keys.then(|| replica.machine().service().keys.full(self.store_bytes)).flatten();
         let checked = checked.and(full.map_or(Ok(()), |why| Err(Refused::Full(why))));
         // A follower may be behind, so the leader has the last word.

@@ -3,6 +3,7 @@
 //! Start at `replica`: inputs in, effects out. It works for any [`Service`](raftdeck_machine::Service); `state` is the one that
 //! nodes run, with jobs, keys, users and placement.
 
+pub mod audited;
 mod compaction;
 mod comparison;
 mod disk_space;

@@ -6,14 +6,17 @@
 use std::fmt;
 
 use bytes::Bytes;
-use raftdeck_access::Users;
+use raftdeck_access::{
+    Users,
+    audit::{self, AuditLog, Note},
+};
 use raftdeck_jobs::{
     JobEvent, JobRecords, Jobs, Meta, RestoreError, ScheduleChange, SubmitChecked, SubmitRefusal, WaitingClaims,
 };
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
-    Admission, At, DecodeError, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply,
-    Skipped, Waitlist, decode, encode,
+    Admission, At, DecodeError, Feature, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner,
+    SessionReply, Skipped, Waitlist, decode, encode,
 };
 use raftdeck_placement::Placement;
 use serde::{
@@ -23,7 +26,10 @@ use serde::{
     },
 };
 
-use super::Applied;
+use super::{
+    Applied,
+    audited::{self, Audited},
+};
 
 /// The number of key operations in the log, where the numbers of job operations count up from 0. Also the first byte of a reply to
 /// one in a session, where those to job operations begin with their format version.
@@ -38,6 +44,10 @@ const PLACEMENT: u8 = 125;
 /// The number in the log of the operation that raises its format.
 const UPGRADE: u8 = 124;
 
+/// The numbers in the log of an operation with an entry for the audit log, and of such an entry alone.
+const AUDITED: u8 = 123;
+const RECORD: u8 = 122;
+
 /// Jobs and keys can each have one part in so many of the memory limit, whatever the other takes. So a full queue stops no lock.
 const RESERVE_SHARE: u64 = 16;
 
@@ -48,6 +58,7 @@ pub struct State {
     pub keys: Keys,
     pub users: Users,
     pub placement: Placement,
+    pub audit: AuditLog,
 }
 
 /// An operation. Boxed, so that operations on jobs do not become larger.
@@ -59,6 +70,9 @@ pub enum Op {
     Placement(Box<raftdeck_placement::Op>),
     /// Raises the format of the log. Only a leader proposes it.
     Upgrade(LogFormat),
+    Audited(Box<Audited>),
+    /// Adds an entry to the audit log for what is no single operation, such as a bulk action.
+    Record(Box<(Note, audit::Outcome)>),
 }
 
 /// The reply to an operation. What the machine itself replies is in `Jobs`.
@@ -69,6 +83,7 @@ pub enum Reply {
     Users(Box<raftdeck_access::Reply>),
     Placement(Box<Result<(), raftdeck_placement::Refusal>>),
     Upgraded,
+    Recorded,
 }
 
 impl Op {
@@ -78,7 +93,8 @@ impl Op {
         match self {
             Self::Jobs(op) => LogFormat(op.format()),
             Self::Keys(op) => LogFormat(op.format()),
-            Self::Users(_) => LogFormat(1),
+            Self::Users(op) => op.change.format(),
+            Self::Audited(_) | Self::Record(_) => Feature::Audit.since(),
             Self::Placement(op) => LogFormat(op.format()),
             Self::Upgrade(format) => *format,
         }
@@ -89,12 +105,18 @@ impl Op {
         match self {
             Self::Placement(op) => matches!(**op, raftdeck_placement::Op::Found(_)),
             Self::Upgrade(_) => true,
-            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) => false,
+            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) | Self::Audited(_) | Self::Record(_) => false,
         }
     }
 
+    /// The operation without its entry for the audit log.
+    #[must_use]
+    pub fn bare(&self) -> &Op {
+        if let Self::Audited(audited) = self { &audited.op } else { self }
+    }
+
     pub(crate) fn as_jobs(&self) -> Option<&raftdeck_jobs::Op> {
-        if let Self::Jobs(op) = self { Some(op) } else { None }
+        if let Self::Jobs(op) = self.bare() { Some(op) } else { None }
     }
 }
 
@@ -124,6 +146,8 @@ impl fmt::Display for Op {
             Self::Users(op) => op.fmt(f),
             Self::Placement(op) => op.fmt(f),
             Self::Upgrade(format) => write!(f, "begin log format {}", format.0),
+            Self::Audited(audited) => audited.op.fmt(f),
+            Self::Record(_) => f.write_str("add to the audit log"),
         }
     }
 }
@@ -150,6 +174,8 @@ impl Operation for Op {
             Self::Users(op) => raftdeck_machine::digest(op),
             Self::Placement(op) => raftdeck_machine::digest(op),
             Self::Upgrade(format) => raftdeck_machine::digest(format),
+            Self::Audited(audited) => audited.op.request_digest(),
+            Self::Record(record) => raftdeck_machine::digest(record),
         }
     }
 
@@ -160,6 +186,8 @@ impl Operation for Op {
             Self::Users(op) => encode(op, 64).len(),
             Self::Placement(op) => encode(op, 64).len(),
             Self::Upgrade(_) => 0,
+            Self::Audited(audited) => audited.op.weight_bytes() + audited.note.request.len(),
+            Self::Record(record) => record.0.request.len(),
         }
     }
 
@@ -167,12 +195,13 @@ impl Operation for Op {
         match self {
             Self::Jobs(op) => op.free_space_percent(),
             Self::Keys(op) if op.adds() => 100,
-            Self::Keys(_) | Self::Users(_) | Self::Placement(_) | Self::Upgrade(_) => 0,
+            Self::Keys(_) | Self::Users(_) | Self::Placement(_) | Self::Upgrade(_) | Self::Record(_) => 0,
+            Self::Audited(audited) => audited.op.free_space_percent(),
         }
     }
 
     fn may_follow(&self, earlier: &Self) -> bool {
-        match (self, earlier) {
+        match (self.bare(), earlier.bare()) {
             (Self::Jobs(op), Self::Jobs(earlier)) => op.may_follow(earlier),
             _ => true,
         }
@@ -187,6 +216,8 @@ impl Serialize for Op {
             Self::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
             Self::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
             Self::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
+            Self::Audited(op) => serializer.serialize_newtype_variant("Op", AUDITED.into(), "Audited", op),
+            Self::Record(record) => serializer.serialize_newtype_variant("Op", RECORD.into(), "Record", record),
         }
     }
 }
@@ -216,6 +247,12 @@ impl<'de> Visitor<'de> for AnyOp {
         }
         if number == u32::from(PLACEMENT) {
             return Ok(Op::Placement(content.newtype_variant()?));
+        }
+        if number == u32::from(AUDITED) {
+            return Ok(Op::Audited(content.newtype_variant()?));
+        }
+        if number == u32::from(RECORD) {
+            return Ok(Op::Record(content.newtype_variant()?));
         }
         if number == u32::from(UPGRADE) {
             let format: LogFormat = content.newtype_variant()?;
@@ -322,6 +359,18 @@ impl Service for State {
             Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
             Op::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
             Op::Upgrade(_) => Reply::Upgraded,
+            Op::Audited(audited) => {
+                let reply = self.apply(&audited.op, at, events);
+                if let Some(outcome) = audited::outcome(&reply) {
+                    self.audit.add(&audited.note, outcome, at);
+                }
+                reply
+            }
+            Op::Record(record) => {
+                let (note, outcome) = &**record;
+                self.audit.add(note, outcome.clone(), at);
+                Reply::Recorded
+            }
         }
     }
 
@@ -337,7 +386,7 @@ impl Service for State {
         match reply {
             Reply::Jobs(reply) => Jobs::keep_reply(reply),
             Reply::Keys(reply) => Some([&[KEYS], &encode(reply, 64)[..]].concat()),
-            Reply::Users(_) | Reply::Placement(_) | Reply::Upgraded => None, // These calls have no session.
+            Reply::Users(_) | Reply::Placement(_) | Reply::Upgraded | Reply::Recorded => None, // These calls have no session.
         }
     }
 
@@ -351,7 +400,8 @@ impl Service for State {
     fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
         match op {
             Op::Jobs(op) => self.jobs.admit(op, in_flight.filter_map(Op::as_jobs)),
-            Op::Keys(_) | Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) => Admission::Propose,
+            Op::Keys(_) | Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) | Op::Record(_) => Admission::Propose,
+            Op::Audited(audited) => self.admit(&audited.op, in_flight),
         }
     }
 
@@ -363,7 +413,7 @@ impl Service for State {
         let (jobs, keys) = (self.jobs.live_bytes(), self.keys.memory_bytes());
         let reserve = limit / RESERVE_SHARE;
         let with = |own: u64, other: u64| own + other.min(limit - reserve);
-        match op {
+        match op.bare() {
             // The jobs of a full cluster must still be able to finish.
             Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
                 Some(with(jobs, keys).saturating_sub(reserve))
@@ -399,7 +449,8 @@ impl Service for State {
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = Service::tables(&mut self.jobs);
         tables.extend(self.keys.tables());
-        tables.push(self.users.table());
+        tables.extend(self.users.tables());
+        tables.extend(self.audit.tables());
         tables.extend(self.placement.persisted());
         tables
     }
@@ -415,6 +466,7 @@ impl Service for State {
     fn records_persisted(&mut self, records: &JobRecords) {
         self.jobs.records_persisted(records);
         self.keys.persisted();
+        self.audit.persisted();
     }
 
     fn leave_to_disk(&mut self, records: &JobRecords, warm_bytes: u64) {
@@ -422,7 +474,7 @@ impl Service for State {
     }
 
     fn absent(&self, op: &Op) -> Vec<u64> {
-        if let Op::Keys(op) = op { self.keys.absent_for(op) } else { Vec::new() }
+        if let Op::Keys(op) = op.bare() { self.keys.absent_for(op) } else { Vec::new() }
     }
 
     fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
@@ -462,7 +514,7 @@ impl Service for State {
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
-        let others = [self.keys.digest(), self.users.digest(), self.placement.digest()];
+        let others = [self.keys.digest(), self.users.digest(), self.placement.digest(), self.audit.digest()];
         self.jobs.state_hash(now_ms, others.into_iter().fold(sessions_digest, u64::wrapping_add))
     }
 }

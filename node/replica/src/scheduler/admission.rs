@@ -14,7 +14,7 @@ use super::{
     context::Context,
     request::{Control, Proposal},
 };
-use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ticket};
+use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ticket, audited::Audited};
 
 /// Maximum of the requests that have not been looked at, and of those that are parked.
 const WAITING_MAX: usize = 4096;
@@ -152,7 +152,11 @@ impl Gates {
     }
 }
 
-fn propose(cx: &mut Context, ticket: Ticket, Proposal { op, session, wait, user }: Proposal<Op>) {
+fn propose(cx: &mut Context, ticket: Ticket, Proposal { op, session, wait, user, audit }: Proposal<Op>) {
+    let op = match audit {
+        Some(note) => Op::Audited(Box::new(Audited { note: *note, op })),
+        None => op,
+    };
     if let Err(refused) = cx.settings.guard.check(&cx.replica, &op, user.as_deref()) {
         return cx.respond(ticket, Err(refused));
     }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_access::audit::Note;
 use raftdeck_machine::SessionCall;
 use raftdeck_placement::Lineage;
 use raftdeck_raft::{Index, NodeId};
@@ -48,18 +49,20 @@ pub struct Proposal<O = raftdeck_jobs::Op> {
     pub wait: Option<Duration>,
     /// The user that asks: it may use only its own leases.
     pub user: Option<Arc<str>>,
+    /// Its entry for the audit log. Only for a replica that [replicates those](crate::group::Replica::replicates_audit).
+    pub audit: Option<Box<Note>>,
 }
 
 impl<O: Into<Op>> Proposal<O> {
     /// An operation without a session or a user.
     pub fn of(op: O) -> Proposal<O> {
-        Proposal { op, session: None, wait: None, user: None }
+        Proposal { op, session: None, wait: None, user: None, audit: None }
     }
 }
 
 impl<O: Into<Op>> From<Proposal<O>> for Request {
-    fn from(Proposal { op, session, wait, user }: Proposal<O>) -> Request {
-        Request::Op(Proposal { op: op.into(), session, wait, user })
+    fn from(Proposal { op, session, wait, user, audit }: Proposal<O>) -> Request {
+        Request::Op(Proposal { op: op.into(), session, wait, user, audit })
     }
 }
 

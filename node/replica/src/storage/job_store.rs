@@ -205,12 +205,17 @@ pub(super) fn find(conn: &Connection, id: JobId) -> Result<Option<Job>, StorageE
 }
 
 /// How many jobs have failed for good and are still there, up to a limit.
-pub(super) fn count_discarded(conn: &Connection, limit: u32) -> Result<u64, StorageError> {
+pub(super) fn count_discarded(conn: &Connection, queues: &[String], limit: u32) -> Result<u64, StorageError> {
     let discarded = JobState::Discarded.number();
-    let sql = format!(
-        "select count(*) from (select 1 from finished where state = {discarded} and state > {COMPLETED} limit ?)"
-    );
-    let count = conn.prepare_cached(&sql).and_then(|mut select| select.query_row([limit], |row| row.get::<_, i64>(0)));
+    let newest =
+        format!("from finished where state = {discarded} and state > {COMPLETED} order by id desc limit {limit}");
+    let sql = if queues.is_empty() {
+        format!("select count(*) from (select 1 {newest})")
+    } else {
+        format!("select count(*) from (select queue {newest}) where queue in ({})", vec!["?"; queues.len()].join(", "))
+    };
+    let queues = tokio_rusqlite::rusqlite::params_from_iter(queues);
+    let count = conn.prepare_cached(&sql).and_then(|mut select| select.query_row(queues, |row| row.get::<_, i64>(0)));
     count.map(i64::cast_unsigned).map_err(StorageError::sqlite(STATE))
 }
 

@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use raftdeck_access::audit::{self, Trail};
 use raftdeck_jobs::{Job, JobId, LiveSummary, Meta, Stored};
 use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
@@ -423,6 +424,26 @@ impl StateStore {
         Ok(found)
     }
 
+    /// The entries of the audit log before a position, the newest first.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn audit_entries(
+        conn: &Connection,
+        trail: Trail,
+        before: u64,
+        limit: usize,
+    ) -> Result<Vec<(u64, audit::Entry)>, StorageError> {
+        let table = trail.table();
+        let sql = format!("select id, record from {table} where id < ? order by id desc limit {limit}");
+        read_with(conn, &sql, vec![i64::try_from(before).unwrap_or(i64::MAX).into()], |row| {
+            let position: i64 = row.get(0).map_err(StorageError::sqlite(STATE))?;
+            let record = || Record::Row { table: table.into(), key: RowKey::Number(position) };
+            let entry = unpack(blob(row, 1)?).map_err(|error| error.in_record(record()))?;
+            Ok((position.cast_unsigned(), entry))
+        })
+    }
+
     /// The finished jobs under the general rule of retention, with the times of the oldest ones.
     ///
     /// # Errors
@@ -432,12 +453,13 @@ impl StateStore {
         deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
     }
 
-    /// How many jobs have failed for good and are still there, up to `limit`.
+    /// How many jobs have failed for good and are still there. It looks at `limit` of them, and counts those in `queues`, or
+    /// all if that is empty.
     ///
     /// # Errors
     /// As [`StateStore::job`].
-    pub fn count_discarded(&self, conn: &Connection, limit: u32) -> Result<u64, StorageError> {
-        job_store::count_discarded(conn, limit)
+    pub fn count_discarded(&self, conn: &Connection, queues: &[String], limit: u32) -> Result<u64, StorageError> {
+        job_store::count_discarded(conn, queues, limit)
     }
 }
 

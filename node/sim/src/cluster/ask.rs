@@ -92,8 +92,13 @@ impl Cluster {
             return Ok(ticket);
         };
         up.tickets.insert(ticket);
+        let audit = super::audit::note(&op, up.scheduler.replica());
         let wait = wait_ticks.map(|ticks| Duration::from_micros(ticks * self.tick_us));
-        self.enqueue(node, ticket, Request::Op(Proposal { op, session: call, wait, user: user.map(Into::into) }))?;
+        self.enqueue(
+            node,
+            ticket,
+            Request::Op(Proposal { op, session: call, wait, user: user.map(Into::into), audit }),
+        )?;
         // Otherwise it is part of the next round, whatever starts that.
         if self.options.round_us == 0 {
             self.handle(node, Vec::new())?;

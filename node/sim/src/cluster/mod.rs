@@ -6,6 +6,7 @@
 //! them at once as an observer (`watch`).
 
 pub(crate) mod ask;
+mod audit;
 mod clocks;
 pub(crate) mod event;
 mod faults;
@@ -533,8 +534,8 @@ impl Cluster {
             EntryKind::Noop | EntryKind::Membership(_) => None,
         });
         let mut kinds = HashSet::new();
-        let names = commands.flat_map(|command| command.calls).filter_map(|call| match call.op {
-            Op::Jobs(op) if kinds.insert(discriminant(&op)) => format!("{op:?}").split('(').next().map(String::from),
+        let names = commands.flat_map(|command| command.calls).filter_map(|call| match call.op.bare() {
+            Op::Jobs(op) if kinds.insert(discriminant(op)) => format!("{op:?}").split('(').next().map(String::from),
             _ => None,
         });
         names.collect()

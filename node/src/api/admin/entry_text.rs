@@ -10,12 +10,25 @@ const NAMED_MAX: usize = 3;
 /// Most lines of the details of an entry.
 const LINES_MAX: usize = 500;
 
-/// Whether an entry has the hash of a password, or keys that not every reader of the log may see.
-pub(super) fn is_secret(kind: &EntryKind, hides_keys: bool) -> bool {
-    let EntryKind::Command(bytes) = kind else { return false };
-    let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
-    calls
-        .any(|call| matches!(call.op, Op::Keys(op) if hides_keys || matches!(op.split().1, raftdeck_keys::Op::Auth(_))))
+/// How much of an entry a reader gets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Shown {
+    Nothing,
+    /// Its bytes may have the hash of a token, or the salt of a password.
+    Words,
+    All,
+}
+
+pub(super) fn shown(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> Shown {
+    let EntryKind::Command(bytes) = kind else { return Shown::All };
+    let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+    let of_calls = calls.map(|call| match call.op.bare() {
+        Op::Keys(op) if !may_see(op) => Shown::Nothing,
+        Op::Keys(op) if op.split().0.name().is_some() => Shown::Words,
+        Op::Users(_) => Shown::Words,
+        _ => Shown::All,
+    });
+    of_calls.min().unwrap_or(Shown::All)
 }
 
 pub(super) fn summary(kind: &EntryKind) -> String {

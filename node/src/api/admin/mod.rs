@@ -1,5 +1,6 @@
 //! The admin service: status, log ranges, faults, and changes of the cluster (see [`membership`]).
 
+mod audit;
 mod backup;
 mod entry_text;
 mod membership;
@@ -8,6 +9,7 @@ mod observer_slots;
 
 use std::sync::Arc;
 
+use raftdeck_access::audit::Outcome;
 use raftdeck_host::faults::FaultError;
 use raftdeck_raft::Index;
 use raftdeck_replica::{
@@ -19,11 +21,11 @@ use tonic::{Request, Response, Status};
 
 use self::{
     backup::{Backups, Parts},
-    entry_text::{details, is_secret, summary},
+    entry_text::{Shown, details, shown, summary},
     observe::{Events, Readers},
 };
 use super::{
-    call::{self, scope},
+    call::{Record, scope},
     etcd::Store,
     state_db::StateDb,
 };
@@ -35,8 +37,6 @@ use crate::{
 
 const LOG_ROWS_MAX: u32 = 1000;
 
-const AUDIT_ROWS_MAX: u32 = 1000;
-
 /// Most bytes of log entries with payloads in one reply. An entry that is larger comes alone, and still fits a message.
 const LOG_BYTES_MAX: usize = 2 << 20;
 
@@ -46,16 +46,23 @@ pub(super) struct AdminService {
     backups: Backups,
     readers: Readers,
     keys: Store,
+    /// The keys of all groups.
+    stores: Arc<[Store]>,
 }
 
 impl AdminService {
-    pub(super) fn new(context: Arc<NodeContext>, state_db: StateDb, keys: Store) -> AdminService {
+    pub(super) fn new(context: Arc<NodeContext>, state_db: StateDb, stores: Arc<[Store]>) -> AdminService {
         AdminService {
             backups: Backups::new(Arc::clone(&context), state_db),
             readers: Readers::new(Arc::clone(&context)),
+            keys: stores[context.group.position()].clone(),
             context,
-            keys,
+            stores,
         }
+    }
+
+    fn record<T>(&self, request: &Request<T>, asked: Asked, arguments: Vec<String>) -> Record {
+        Record::of(&self.context, &Caller::of(request), asked, arguments)
     }
 }
 
@@ -94,6 +101,7 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::LogRangeRequest>,
     ) -> Result<Response<wire::LogRangeReply>, Status> {
+        let caller = Caller::of(&request);
         let wire::LogRangeRequest { from, limit, with_payload } = request.into_inner();
         if limit > LOG_ROWS_MAX {
             return Err(Status::invalid_argument(format!(
@@ -108,16 +116,16 @@ impl Admin for AdminService {
             (first, last, log.batch(from.max(first), limit as usize, bytes_max))
         });
         let (first, last, entries) = query.await.map_err(|e| stopping(&e))?;
-        let hides_keys = self.context.handle.key_auth().is_enabled;
         let rows = entries
             .into_iter()
             .map(|entry| {
-                let is_secret = is_secret(&entry.kind, hides_keys);
+                let shown = shown(&entry.kind, |op| self.keys.shows(&caller, |rights| rights.may_see(op)));
+                let is_secret = shown == Shown::Nothing;
                 let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
                 let details = if limit == 1 && !is_secret { details(&entry.kind) } else { Vec::new() };
                 let wire::LogEntry { index, term, kind, payload, membership: _ } = entry_to_wire(entry);
                 let payload_bytes = payload.len() as u64;
-                let payload = if with_payload && !is_secret { payload } else { bytes::Bytes::new() };
+                let payload = if with_payload && shown == Shown::All { payload } else { bytes::Bytes::new() };
                 wire::LogRow { index, term, kind, summary, payload_bytes, payload, details }
             })
             .collect();
@@ -125,49 +133,56 @@ impl Admin for AdminService {
     }
 
     async fn inject_fault(&self, request: Request<wire::InjectFaultRequest>) -> Result<Response<wire::Fault>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
-        if self.context.faults.enabled() {
-            // Before it is injected, because a kill ends the process.
-            call::record(&self.context, &caller, request.spec.map(Asked::InjectFault), &Ok(()));
+        let asked = request.get_ref();
+        let spec = asked.spec.unwrap_or_default();
+        let arguments = Vec::from_iter((asked.ttl_ms > 0).then(|| format!("for_ms={}", asked.ttl_ms)));
+        let record = self.record(&request, Asked::InjectFault(spec), arguments);
+        let inject = async {
+            self.context.faults.inject(asked.clone()).map(Response::new).map_err(|error| match error {
+                FaultError::NotEnabled => Status::permission_denied(error.to_string()),
+                FaultError::Invalid(_) => Status::invalid_argument(error.to_string()),
+            })
+        };
+        if self.context.faults.enabled() && matches!(spec.fault, Some(wire::fault_spec::Fault::Kill(_))) {
+            // Nothing can be recorded after a kill.
+            record.end(&self.context, Some(Outcome::Done(String::new())));
+            self.context.audit.flush().await;
+            return inject.await;
         }
-        let injected = self.context.faults.inject(request);
-        injected.map(Response::new).map_err(|error| match error {
-            FaultError::NotEnabled => Status::permission_denied(error.to_string()),
-            FaultError::Invalid(_) => Status::invalid_argument(error.to_string()),
-        })
+        record.around(&self.context, inject).await
     }
 
     async fn heal_faults(
         &self,
         request: Request<wire::HealFaultsRequest>,
     ) -> Result<Response<wire::HealFaultsReply>, Status> {
-        call::record(&self.context, &Caller::of(&request), Asked::HealFaults(true), &Ok(()));
-        let healed = self.context.faults.heal(&request.into_inner());
+        let heal = async { Ok(self.context.faults.heal(request.get_ref())) };
+        let healed = self.record(&request, Asked::HealFaults(true), Vec::new()).around(&self.context, heal).await?;
         Ok(Response::new(wire::HealFaultsReply { healed }))
     }
 
     async fn audit(&self, request: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {
-        let limit = match request.into_inner().limit {
-            limit @ 1..=AUDIT_ROWS_MAX => limit as usize,
-            limit => {
-                return Err(Status::invalid_argument(format!(
-                    "{limit} requests were asked for, expected 1 to {AUDIT_ROWS_MAX}"
-                )));
-            }
-        };
-        let context = Arc::clone(&self.context);
-        let read = tokio::task::spawn_blocking(move || context.audit.last(limit)).await;
-        let requests = read.map_err(|ended| Status::internal(ended.to_string()))?;
-        let requests = requests.map_err(|error| Status::data_loss(format!("the audit log cannot be read: {error}")))?;
-        Ok(Response::new(wire::AuditReply { requests }))
+        let search =
+            wire::SearchAuditRequest { limit: request.get_ref().limit, with_applications: true, ..Default::default() };
+        audit::search(&self.context, &self.stores, &Caller::of(&request), &search, audit::Asked::ThisNode)
+            .await
+            .map(Response::new)
+    }
+
+    async fn search_audit(
+        &self,
+        request: Request<wire::SearchAuditRequest>,
+    ) -> Result<Response<wire::AuditReply>, Status> {
+        audit::search(&self.context, &self.stores, &Caller::of(&request), request.get_ref(), audit::Asked::AnyNode)
+            .await
+            .map(Response::new)
     }
 
     type BackupStream = Parts;
 
     async fn backup(&self, request: Request<wire::BackupRequest>) -> Result<Response<Parts>, Status> {
-        let begun = self.backups.begin(*request.get_ref());
-        call::record(&self.context, &Caller::of(&request), Asked::Backup(true), &begun);
-        begun.map(Response::new)
+        let begin = async { self.backups.begin(*request.get_ref()) };
+        self.record(&request, Asked::Backup(true), Vec::new()).around(&self.context, begin).await.map(Response::new)
     }
 
     async fn summarize_keys(
@@ -196,38 +211,37 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::AddMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
-        let caller = Caller::of(&request);
-        let wire::AddMemberRequest { node, name, peer, api, .. } = request.get_ref().clone();
+        let wire::AddMemberRequest { node, name, peer, api, learner_only } = request.get_ref().clone();
+        // The entry is written before the request is checked.
+        let [name, peer, api] = [name, peer, api].map(|text| format!("{text:.300}"));
         let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api });
-        let begun = membership::add(&self.context, request.into_inner()).await;
-        call::record(&self.context, &caller, asked, &begun);
-        begun.map(Response::new)
+        let record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));
+        let begun = record.around(&self.context, membership::add(&self.context, request.into_inner())).await?;
+        record.move_to_log(&self.context).await;
+        Ok(Response::new(begun))
     }
 
     async fn remove_member(
         &self,
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
-        let (caller, asked) = (Caller::of(&request), Asked::RemoveMember(request.get_ref().node));
-        let begun = membership::remove(&self.context, request.into_inner()).await;
-        call::record(&self.context, &caller, asked, &begun);
-        begun.map(Response::new)
+        let record = self.record(&request, Asked::RemoveMember(request.get_ref().node), Vec::new());
+        let begun = record.around(&self.context, membership::remove(&self.context, request.into_inner())).await?;
+        record.move_to_log(&self.context).await;
+        Ok(Response::new(begun))
     }
 
     async fn transfer_leadership(
         &self,
         request: Request<wire::TransferLeadershipRequest>,
     ) -> Result<Response<wire::TransferLeadershipReply>, Status> {
-        let (caller, asked) = (Caller::of(&request), Asked::TransferTo(request.get_ref().node));
-        let done = membership::transfer(&self.context, request.into_inner()).await;
-        call::record(&self.context, &caller, asked, &done);
-        done.map(Response::new)
+        let record = self.record(&request, Asked::TransferTo(request.get_ref().node), Vec::new());
+        record.around(&self.context, membership::transfer(&self.context, request.into_inner())).await.map(Response::new)
     }
 
     async fn snapshot(&self, request: Request<wire::SnapshotRequest>) -> Result<Response<wire::SnapshotReply>, Status> {
-        let done = membership::snapshot(&self.context).await;
-        call::record(&self.context, &Caller::of(&request), Asked::Snapshot(true), &done);
-        done.map(Response::new)
+        let record = self.record(&request, Asked::Snapshot(true), Vec::new());
+        record.around(&self.context, membership::snapshot(&self.context)).await.map(Response::new)
     }
 }
 

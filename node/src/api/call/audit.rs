@@ -1,38 +1,190 @@
-//! Records the requests of operators: in the node's own log, in its audit log, and as observations.
+//! Records the requests of operators: in the audit log, in the node's own log, and as observations.
+//!
+//! Invariant: a request is recorded before or together with its effect, so its entry needs neither its caller nor this process to last.
 
+use std::time::Duration;
+
+use prost::Message as _;
+use raftdeck_access::audit::{Note, Outcome, Trail};
 use raftdeck_host::clock::wall_ms;
+use raftdeck_replica::group::Op;
 use raftdeck_shared::{
+    audit,
     describe::describe,
-    wire::{BulkAction, Observation, OperatorRequest, observation::What, operator_request::Request},
+    operations::roles::{ADMINS, OPERATORS},
+    wire::{Observation, OperatorRequest, observation::What, operator_request::Request},
 };
 use tonic::{Code, Status};
 use tracing::info;
 
-use crate::{access::Caller, context::NodeContext};
+use crate::{
+    access::{Caller, audit_log::WITHDRAWN},
+    context::NodeContext,
+    handle::Proposal,
+};
 
-/// Records a request, unless the outcome says that it was refused.
-pub(crate) fn record<T>(
-    context: &NodeContext,
-    caller: &Caller,
-    request: impl Into<Option<Request>>,
-    outcome: &Result<T, Status>,
-) {
-    let is_refused = outcome.as_ref().is_err_and(|status| status.code() != Code::Unknown);
-    let Some(request) = request.into().filter(|_| !is_refused) else { return };
-    write(context, caller, OperatorRequest { request: Some(request), ..OperatorRequest::default() });
+/// Time for an entry without an operation to commit. After it, this node keeps the entry in its own file.
+pub(crate) const RECORD_MAX: Duration = Duration::from_secs(1);
+
+/// The entry of one request, until its outcome is known.
+#[derive(Debug)]
+pub(crate) struct Record {
+    at_ms: u64,
+    asked: OperatorRequest,
+    trail: Trail,
+    is_replicated: bool,
 }
 
-/// Records the start or the end of a bulk action.
-pub(crate) fn record_bulk(context: &NodeContext, caller: &Caller, bulk: BulkAction) {
-    write(context, caller, OperatorRequest { bulk: Some(bulk), ..OperatorRequest::default() });
+impl Record {
+    pub(crate) fn of(context: &NodeContext, caller: &Caller, request: Request, arguments: Vec<String>) -> Record {
+        Record::new(context, caller, OperatorRequest { request: Some(request), arguments, ..Default::default() })
+    }
+
+    pub(crate) fn new(context: &NodeContext, caller: &Caller, asked: OperatorRequest) -> Record {
+        let at_ms = wall_ms();
+        let asked = OperatorRequest {
+            from: caller.address.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string()),
+            principal: caller.principal.name(),
+            id: audit::id(at_ms, &format!("n{}", context.node.0), context.audit.next_number()),
+            ..asked
+        };
+        Record { at_ms, trail: trail(&asked, caller), asked, is_replicated: false }
+    }
+
+    /// Returns the note that the operation must carry; `None` if this node keeps the entry, because a member is older.
+    pub(crate) fn replicate(&mut self, context: &NodeContext) -> Option<Box<Note>> {
+        self.is_replicated = context.handle.replica_state().borrow().replicates_audit;
+        self.is_replicated.then(|| Box::new(self.note(context)))
+    }
+
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.is_replicated
+    }
+
+    pub(crate) fn note(&self, context: &NodeContext) -> Note {
+        // The log gives it a time and an id.
+        let asked = OperatorRequest { id: String::new(), ..self.asked.clone() };
+        let request = Observation { at_ms: 0, ..self.entry(context, asked) }.encode_to_vec();
+        Note { trail: self.trail, request, records_refusal: self.records_refusal(context) }
+    }
+
+    /// To be called before the request is executed.
+    pub(crate) async fn begin(&self, context: &NodeContext) {
+        if !self.is_replicated {
+            self.write(context, Some(Outcome::Unknown));
+            context.audit.flush().await;
+        }
+    }
+
+    /// `outcome` is `None` if the request was not executed.
+    pub(crate) fn end(&self, context: &NodeContext, outcome: Option<Outcome>) {
+        let outcome =
+            outcome.filter(|outcome| !matches!(outcome, Outcome::Refused(_)) || self.records_refusal(context));
+        if !self.is_replicated {
+            self.write(context, outcome.clone());
+        }
+        if let Some(outcome) = outcome {
+            self.announce(context, outcome);
+        }
+    }
+
+    /// Tells the node's log and its observers. Every viewer reads both, so they get no names of keys.
+    pub(crate) fn announce(&self, context: &NodeContext, outcome: Outcome) {
+        if deletes_keys(&self.asked) {
+            return;
+        }
+        let mut asked = self.asked.clone();
+        audit::hide_keys(&mut asked);
+        set_outcome(&mut asked, outcome);
+        let entry = self.entry(context, asked);
+        info!("{}", describe(&entry, &|node| context.book.name_of(node)).unwrap_or_default());
+        context.observer.record(entry.what.expect("an entry has a request"));
+    }
+
+    /// Executes a request that is no operation of the log.
+    pub(crate) async fn around<T>(
+        &self,
+        context: &NodeContext,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        self.begin(context).await;
+        let reply = request.await;
+        self.end(context, reply.as_ref().map_or_else(outcome_of_error, |_| Some(Outcome::Done(String::new()))));
+        reply
+    }
+
+    /// Moves the entry of a request that is done from this node's file into the replicated log, if this node leads.
+    pub(crate) async fn move_to_log(&self, context: &NodeContext) {
+        if append(context, self.note(context), Outcome::Done(String::new())).await.is_ok() {
+            self.write(context, None);
+        }
+    }
+
+    fn records_refusal(&self, context: &NodeContext) -> bool {
+        match self.asked.request {
+            // A wrong name or id may be a secret in the wrong place.
+            Some(Request::ChangeUser(_)) => false,
+            // Every group gets it, and those without the schedule refuse it.
+            Some(Request::ChangeSchedule(_)) => context.handles.len() <= 2,
+            _ => true,
+        }
+    }
+
+    fn write(&self, context: &NodeContext, outcome: Option<Outcome>) {
+        let mut asked = self.asked.clone();
+        match outcome {
+            Some(outcome) => set_outcome(&mut asked, outcome),
+            None => asked = OperatorRequest { id: asked.id, outcome: WITHDRAWN.into(), ..Default::default() },
+        }
+        context.audit.record(self.trail, &self.entry(context, asked));
+    }
+
+    fn entry(&self, context: &NodeContext, asked: OperatorRequest) -> Observation {
+        let what = Some(What::Operator(Box::new(asked)));
+        Observation { at_ms: self.at_ms, node: context.node.0, group: context.group.0, what, ..Default::default() }
+    }
 }
 
-fn write(context: &NodeContext, caller: &Caller, asked: OperatorRequest) {
-    let from = caller.address.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string());
-    let principal = caller.principal.name();
-    let what = Some(What::Operator(Box::new(OperatorRequest { from, principal, ..asked })));
-    let observation = Observation { at_ms: wall_ms(), node: context.node.0, what, ..Observation::default() };
-    info!("{}", describe(&observation, &|node| context.book.name_of(node)).unwrap_or_default());
-    context.audit.record(observation.clone());
-    context.observer.record(observation.what.expect("it was made above"));
+/// Adds an entry without an operation to the log of the group that this node leads.
+pub(crate) async fn append(context: &NodeContext, note: Note, outcome: Outcome) -> Result<(), Status> {
+    if !context.handle.replica_state().borrow().replicates_audit {
+        return Err(Status::unimplemented("a member cannot read entries of the audit log"));
+    }
+    let proposal = Proposal::of(Op::Record(Box::new((note, outcome))));
+    super::within(context, RECORD_MAX, context.handle.request(proposal)).await.map(drop)
+}
+
+/// Returns `None` if the request was certainly not executed.
+pub(crate) fn outcome_of_error(status: &Status) -> Option<Outcome> {
+    matches!(status.code(), Code::Unknown | Code::Unavailable).then_some(Outcome::Unknown)
+}
+
+pub(crate) fn set_outcome(asked: &mut OperatorRequest, outcome: Outcome) {
+    let (name, detail) = match outcome {
+        Outcome::Done(detail) => (audit::DONE, detail),
+        Outcome::Refused(why) => (audit::REFUSED, why),
+        Outcome::Begun => (audit::BEGUN, String::new()),
+        Outcome::Unknown => (audit::UNKNOWN, String::new()),
+    };
+    asked.outcome = name.into();
+    asked.detail = detail;
+}
+
+fn deletes_keys(asked: &OperatorRequest) -> bool {
+    matches!(&asked.request, Some(Request::Etcd(call)) if call.method == "DeleteRange")
+}
+
+fn trail(asked: &OperatorRequest, caller: &Caller) -> Trail {
+    use Request::{CancelJob, ChangeJob, DeleteJobs, Etcd, Event, RetryJob, SetSchedule};
+    let principal = &caller.principal;
+    let is_application = caller.is_at_etcd_port || principal.is_limited() || !principal.has_role(OPERATORS);
+    match &asked.request {
+        Some(Event(_)) => Trail::Applications,
+        _ if deletes_keys(asked) && is_application => Trail::Applications,
+        _ if principal.is_limited() => Trail::Routine,
+        _ if principal.user().is_some() && principal.has_role(ADMINS) => Trail::Administration,
+        Some(CancelJob(_) | RetryJob(_) | ChangeJob(_) | DeleteJobs(_) | SetSchedule(_)) => Trail::Routine,
+        Some(Etcd(call)) if call.method == "Compact" || deletes_keys(asked) => Trail::Routine,
+        _ => Trail::Administration,
+    }
 }

@@ -5,19 +5,20 @@
 //! 3. scope: [`scope`] confines a user to its queues and its sessions;
 //! 4. quota and deadline: [`Call::begin`];
 //! 5. the replica decides, and [`refusal`] has the status for each of its reasons;
-//! 6. audit: [`Call::end`].
+//! 6. audit: the operation carries its [`Record`], and [`Call::end`] announces it.
 //!
 //! Keys have the permissions and the audit entries that etcd prescribes. Calls on the node itself, such as faults and backups, need
 //! only step 1 and an audit entry.
 
-mod audit;
+pub(super) mod audit;
 pub(super) mod refusal;
 pub(super) mod scope;
 
 use std::time::Duration;
 
+use raftdeck_access::audit::Outcome;
 use raftdeck_machine::Operation as _;
-use raftdeck_replica::group::{Applied, Op, Reply};
+use raftdeck_replica::group::{Applied, Op, Reply, audited};
 use raftdeck_shared::wire::operator_request::Request as Audit;
 use tokio::time::timeout;
 use tonic::Status;
@@ -29,7 +30,7 @@ use crate::{
     handle::{Control, Proposal, RequestError},
 };
 
-pub(super) use self::audit::{record, record_bulk};
+pub(super) use self::audit::Record;
 
 /// Time limit of a change, after which its outcome is unknown. The caller's own deadline may be shorter.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
@@ -42,7 +43,7 @@ pub(super) const READ_MAX: Duration = Duration::from_millis(1500);
 pub(super) struct Call {
     /// Its time limit.
     pub(super) within: Duration,
-    audit: Option<Audit>,
+    audit: Option<Box<Record>>,
     _quota: Option<Permit>,
 }
 
@@ -52,9 +53,13 @@ impl Call {
         context: &NodeContext,
         caller: &Caller,
         bytes: usize,
-        audit: Option<Audit>,
+        audit: Option<Record>,
     ) -> Result<Call, Status> {
-        Ok(Call { within: context.limit(CHANGE_MAX), audit, _quota: caller.take(Resource::RequestBytes, bytes)? })
+        Ok(Call {
+            within: context.limit(CHANGE_MAX),
+            audit: audit.map(Box::new),
+            _quota: caller.take(Resource::RequestBytes, bytes)?,
+        })
     }
 
     /// Extends the time limit of a call that may wait, such as a claim.
@@ -62,26 +67,37 @@ impl Call {
         Call { within: self.within + wait.unwrap_or_default(), ..self }
     }
 
-    /// Waits for the outcome until the time limit, and ends the call.
-    pub(super) async fn run<T>(
-        self,
-        context: &NodeContext,
-        caller: &Caller,
-        outcome: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        let outcome = timeout(self.within, outcome).await.unwrap_or_else(|_| Err(unconfirmed(self.within)));
-        self.end(context, caller, outcome)
+    /// Whether its entry must be written before it is proposed, which only [`Call::run`] does.
+    pub(super) fn is_audited_here(&self) -> bool {
+        self.audit.as_ref().is_some_and(|record| !record.is_replicated())
     }
 
-    /// Records the call if an operator asked for it, and returns its quota.
-    pub(super) fn end<T>(
+    /// Waits for the outcome until the time limit, and ends the call.
+    pub(super) async fn run<R>(
         self,
         context: &NodeContext,
-        caller: &Caller,
-        outcome: Result<T, Status>,
-    ) -> Result<T, Status> {
-        record(context, caller, self.audit, &outcome);
-        outcome
+        applied: impl Future<Output = Result<Applied<R>, Status>>,
+        outcome: fn(&R) -> Option<Outcome>,
+    ) -> Result<Applied<R>, Status> {
+        if let Some(record) = &self.audit {
+            Box::pin(record.begin(context)).await;
+        }
+        let applied = timeout(self.within, applied).await.unwrap_or_else(|_| Err(unconfirmed(self.within)));
+        self.end(context, applied, outcome)
+    }
+
+    /// Records the outcome if an operator asked for the call, and returns its quota.
+    pub(super) fn end<R>(
+        self,
+        context: &NodeContext,
+        applied: Result<Applied<R>, Status>,
+        outcome: fn(&R) -> Option<Outcome>,
+    ) -> Result<Applied<R>, Status> {
+        if let Some(record) = self.audit {
+            record
+                .end(context, applied.as_ref().map_or_else(audit::outcome_of_error, |applied| outcome(&applied.reply)));
+        }
+        applied
     }
 }
 
@@ -92,9 +108,11 @@ pub(super) async fn propose<T>(
     (op, audit): (Op, Audit),
     answer: impl FnOnce(Applied<Reply>) -> Result<T, Status>,
 ) -> Result<T, Status> {
-    let call = Call::begin(context, caller, op.weight_bytes(), Some(audit))?;
-    let applied = context.handle.request(Proposal::of(op));
-    call.run(context, caller, async { answer(applied.await.map_err(|error| refused(context, &error))?) }).await
+    let mut record = Record::of(context, caller, audit, Vec::new());
+    let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
+    let call = Call::begin(context, caller, proposal.op.weight_bytes(), Some(record))?;
+    let applied = async { context.handle.request(proposal).await.map_err(|error| refused(context, &error)) };
+    answer(call.run(context, applied, audited::outcome).await?)
 }
 
 /// Waits for an answer of the replica, as one step of a call or for the node itself.

@@ -2,6 +2,7 @@
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{NewJob, Op, limits::NAME_BYTES_MAX};
+use raftdeck_keys::{Access, Rights, Span};
 use raftdeck_machine::SessionOwner;
 use raftdeck_shared::{operations::Queues, query::Query, wire};
 use tonic::Status;
@@ -12,19 +13,26 @@ use crate::{access::Principal, handle::Proposal};
 pub(crate) fn check_queues(queues: Queues<'_>, principal: &Principal) -> Result<(), Status> {
     let check = |queue: &str| check_queue(queue, principal);
     match queues {
-        _ if principal.queues().is_none() => Ok(()),
+        _ if !principal.is_limited() => Ok(()),
         Queues::None | Queues::OfJob(_) => Ok(()),
         Queues::Named(queue) => check(queue),
         Queues::Listed(queues) => queues.iter().try_for_each(|queue| check(queue)),
-        Queues::OfNewJobs(jobs) if jobs.iter().any(|job| job.fence.is_some()) => {
-            Err(principal.beyond_queues("use locks"))
-        }
         Queues::OfNewJobs(jobs) => {
+            jobs.iter()
+                .filter_map(|job| job.fence.as_ref())
+                .try_for_each(|fence| check_lock(&fence.lock, principal))?;
             let default = NewJob::default().queue;
             jobs.iter().try_for_each(|job| check(if job.queue.is_empty() { &default } else { &job.queue }))
         }
         Queues::All => check(""),
     }
+}
+
+/// A fence tells whether a lock is held, so its sender must be able to read the keys of that lock.
+fn check_lock(lock: &str, principal: &Principal) -> Result<(), Status> {
+    let Some(spans) = principal.key_spans() else { return Ok(()) };
+    let checked = Rights::within(&spans).check(&Span::prefix(format!("{lock}/")), Access::Read);
+    checked.map_err(|_| principal.beyond_prefixes("use this lock"))
 }
 
 /// Checks the session of a valid request, and marks what it creates as the property of the user. A claim that names no queue gets

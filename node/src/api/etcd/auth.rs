@@ -6,6 +6,7 @@ use raftdeck_shared::etcd::etcdserverpb::{self as pb, auth_server, permission::T
 use tonic::{Request, Response, Status};
 
 use super::{errors::refused, store::Store};
+use crate::access::Caller;
 
 type Answer<T = pb::AuthResponse> = Result<Response<T>, Status>;
 
@@ -14,9 +15,7 @@ impl Store {
     async fn change<T>(&self, request: Request<T>, change: impl FnOnce(T) -> AuthChange) -> Answer {
         let store = self.enter(&request).await?;
         let change = change(request.into_inner());
-        let (method, names) = audited(&change);
         let reply = store.run(Op::Auth(change)).await;
-        store.audit(method, names, &reply);
         Ok(Response::new(pb::AuthResponse { header: self.header(reply?.revision) }))
     }
 
@@ -30,24 +29,6 @@ impl Store {
         }
         Ok(auth)
     }
-}
-
-/// Returns the call that makes a change, and the names in it.
-fn audited(change: &AuthChange) -> (&'static str, Vec<String>) {
-    let (method, names) = match change {
-        AuthChange::Enable => ("AuthEnable", vec![]),
-        AuthChange::Disable => ("AuthDisable", vec![]),
-        AuthChange::AddUser { user, .. } => ("UserAdd", vec![user]),
-        AuthChange::DeleteUser { user } => ("UserDelete", vec![user]),
-        AuthChange::SetPassword { user, .. } => ("UserChangePassword", vec![user]),
-        AuthChange::GrantRole { user, role } => ("UserGrantRole", vec![user, role]),
-        AuthChange::RevokeRole { user, role } => ("UserRevokeRole", vec![user, role]),
-        AuthChange::AddRole { role } => ("RoleAdd", vec![role]),
-        AuthChange::DeleteRole { role } => ("RoleDelete", vec![role]),
-        AuthChange::GrantPermission { role, .. } => ("RoleGrantPermission", vec![role]),
-        AuthChange::RevokePermission { role, .. } => ("RoleRevokePermission", vec![role]),
-    };
-    (method, names.into_iter().map(|name| name.escape_debug().take(200).collect()).collect())
 }
 
 #[tonic::async_trait]
@@ -66,6 +47,7 @@ impl auth_server::Auth for Store {
     }
 
     async fn authenticate(&self, request: Request<pb::AuthPasswordRequest>) -> Answer<pb::AuthenticateResponse> {
+        let caller = Caller::of(&request);
         let pb::AuthPasswordRequest { name, password } = request.into_inner();
         self.catch_up().await?;
         let group = self.guarding_group().unwrap_or(self.handle());
@@ -74,7 +56,12 @@ impl auth_server::Auth for Store {
         }
         let stored = group.key_auth().users.get(&name).and_then(|user| user.password);
         let token = self.logins.log_in(&name, password, stored, wall_ms).await?;
-        let token = token.ok_or_else(|| refused(Refusal::WrongPassword))?;
+        let Some(token) = token else {
+            // An unknown name may be a password in the wrong place.
+            let user = if stored.is_some() { format!("{name:?}") } else { "that is unknown or has none".into() };
+            self.refusals.log(caller.address, &format!("wrong password for an etcd user {user}"));
+            return Err(refused(Refusal::WrongPassword));
+        };
         Ok(Response::new(pb::AuthenticateResponse { header: self.header(self.revision()), token }))
     }
 

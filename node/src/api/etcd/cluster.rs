@@ -65,14 +65,12 @@ impl Store {
             return Err(Status::not_found("etcdserver: member not found"));
         }
         let reply = self.run(Op::Alarm { alarm, is_raised }).await;
-        let action = if is_raised { "raise" } else { "clear" };
-        self.audit("Alarm", vec![action.into(), alarm_type(alarm.kind).as_str_name().into()], &reply);
         let is_changed = reply?.outcome == Ok(Outcome::Alarm { is_changed: true });
         Ok(Vec::from_iter((is_raised || is_changed).then_some(alarm)))
     }
 }
 
-fn alarm_type(kind: AlarmKind) -> AlarmType {
+pub(super) fn alarm_type(kind: AlarmKind) -> AlarmType {
     match kind {
         AlarmKind::NoSpace => AlarmType::Nospace,
         AlarmKind::Corrupt => AlarmType::Corrupt,
@@ -116,9 +114,8 @@ impl Maintenance for Store {
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<snapshot::Chunks>, Status> {
         let store = self.enter_as_root(&request).await?;
-        let chunks = snapshot::export(&store).await;
-        store.audit("Snapshot", Vec::new(), &chunks);
-        chunks.map(Response::new)
+        let record = store.record(&Caller::of(&request), "Snapshot", Vec::new(), Vec::new());
+        record.around(&self.context, snapshot::export(&store)).await.map(Response::new)
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
@@ -173,18 +170,21 @@ impl Maintenance for Store {
         if !self.leads() {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
-        let moved = match timeout(
-            self.context.limit(crate::api::call::CHANGE_MAX),
-            self.handle().control(Control::Transfer(target)),
-        )
-        .await
-        {
-            Ok(Ok(_)) => Ok(Response::new(pb::MoveLeaderResponse { header: self.header(self.revision()) })),
-            Ok(Err(RequestError::Stopping)) => Err(stopped()),
-            Ok(Err(_)) => Err(Status::failed_precondition("etcdserver: bad leader transferee")),
-            Err(_) => Err(timed_out()),
+        let transfer = async {
+            match timeout(
+                self.context.limit(crate::api::call::CHANGE_MAX),
+                self.handle().control(Control::Transfer(target)),
+            )
+            .await
+            {
+                Ok(Ok(_)) => Ok(Response::new(pb::MoveLeaderResponse { header: self.header(self.revision()) })),
+                Ok(Err(RequestError::Stopping)) => Err(stopped()),
+                Ok(Err(_)) => Err(Status::failed_precondition("etcdserver: bad leader transferee")),
+                Err(_) => Err(timed_out()),
+            }
         };
-        store.audit("MoveLeader", vec![self.context.book.name_of(target)], &moved);
-        moved
+        let record =
+            store.record(&Caller::of(&request), "MoveLeader", vec![self.context.book.name_of(target)], Vec::new());
+        record.around(&self.context, transfer).await
     }
 }

@@ -38,7 +38,7 @@ pub(super) async fn turn_pieces_on(store: Store) {
         });
         let Ok((false, wanted)) = looked.await else { return };
         if let Some(op) = wanted
-            && execute(store.handle(), op.sent_by(&Sender::Node), None).await.is_err()
+            && execute(store.handle(), op.sent_by(&Sender::Node), None, None).await.is_err()
         {
             sleep(LOOKED_AT_EVERY).await;
         }

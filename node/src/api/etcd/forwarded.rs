@@ -10,14 +10,17 @@ use crate::{
     context::NodeContext,
 };
 
-/// The first node has checked the caller, charged its quota and written its audit log.
+/// The first node has checked the caller, charged its quota and made its note for the audit log.
 pub(crate) async fn serve_forwarded(
     context: &NodeContext,
     request: &wire::KeysRequest,
     session: Option<SessionCall>,
 ) -> Result<Outcome, Status> {
     let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let reply = within(context, CHANGE_MAX, execute(&context.handle, op, session)).await?.map_err(session_refused)?;
+    let audit = (!request.audit.is_empty()).then(|| decode(&request.audit)).transpose();
+    let audit = audit.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let reply =
+        within(context, CHANGE_MAX, execute(&context.handle, op, session, audit)).await?.map_err(session_refused)?;
     let applied = context.handle.replica_state().borrow().applied;
     Ok(Outcome::Keys(wire::KeysReply { reply: encode(&reply, 256).into(), applied }))
 }

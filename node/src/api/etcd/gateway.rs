@@ -44,6 +44,9 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 /// Most messages in the body of a stream: all are decoded at once.
 const JSON_MESSAGES_MAX: usize = 10_000;
 
+/// Maximum of the items in all lists of a body. Each takes about a kilobyte until it is converted.
+const GATEWAY_ITEMS_MAX: usize = 20_000;
+
 /// A larger request or reply is converted on another thread, so that it does not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
@@ -165,7 +168,8 @@ async fn call(State(gateway): State<Gateway>, Path(path): Path<String>, request:
 
 /// Releases of etcd differ in where the text is.
 fn error(status: &Status) -> Value {
-    json!({ "error": status.message(), "message": status.message(), "code": i32::from(status.code()) })
+    let text = raftdeck_shared::calls::cut_error(status.message());
+    json!({ "error": text, "message": text, "code": i32::from(status.code()) })
 }
 
 impl Gateway {
@@ -204,6 +208,7 @@ impl Gateway {
 
 /// The messages of a request: one, or several for a stream.
 fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, Status> {
+    raftdeck_http::lists::check(body, GATEWAY_ITEMS_MAX).map_err(Status::invalid_argument)?;
     let all = serde_json::Deserializer::from_slice(if body.trim_ascii().is_empty() { b"{}" } else { body })
         .into_iter::<&RawValue>();
     let options = DeserializeOptions::new().deny_unknown_fields(false);

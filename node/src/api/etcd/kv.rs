@@ -173,7 +173,6 @@ impl Kv for Store {
         let store = self.enter(&request).await?;
         let revision = request.into_inner().revision;
         let reply = store.run(Op::Compact { revision }).await;
-        store.audit("Compact", vec![revision.to_string()], &reply);
         Ok(Response::new(pb::CompactionResponse { header: store.header(reply?.revision) }))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftdeck_access::audit::Note;
 use raftdeck_jobs::{SessionCall, SessionRefusal};
 use raftdeck_keys::{Op, Refusal, Reply, Scan};
 use raftdeck_replica::group::{self, Refused};
@@ -32,6 +33,7 @@ pub(crate) async fn execute(
     handle: &Handle,
     op: Op,
     session: Option<SessionCall>,
+    audit: Option<Box<Note>>,
 ) -> Result<Result<Reply, SessionRefusal>, RequestError> {
     if op.only_reads() {
         handle.control(Control::Read).await?;
@@ -41,7 +43,7 @@ pub(crate) async fn execute(
     }
     let must_wait = op.waits_for_others() && handle.replica_state().borrow().keys_in_flight.is_some();
     let _turn = if must_wait { Box::pin(timeout(TURN_WITHIN, take_turn(handle, &op))).await.ok() } else { None };
-    match handle.request(Proposal { session, ..Proposal::of(op) }).await.map(|applied| applied.reply) {
+    match handle.request(Proposal { session, audit, ..Proposal::of(op) }).await.map(|applied| applied.reply) {
         Ok(group::Reply::Keys(reply)) => with_values(handle, *reply).await.map(Ok),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),
         Ok(reply) => panic!("not the reply to an operation on keys: {reply:?}"),

@@ -3,6 +3,7 @@
 //! Every node serves them. What the leader must decide is passed on to it, as a call that takes effect once.
 //! A handler that uses keys begins with `Store::enter`, which establishes its sender.
 
+mod audit;
 mod auth;
 mod bulky;
 pub(crate) mod certificates;

@@ -9,16 +9,17 @@ use std::{
     time::Duration,
 };
 
+use raftdeck_access::audit::Note;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
 use raftdeck_machine::{Feature, decode, digest, encode};
 use raftdeck_placement::Table;
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::Refused;
+use raftdeck_replica::group::{Refused, audited::outcome_of_keys};
 use raftdeck_shared::{
     client::{Client, ClientError, LEADER_HEADER},
     etcd::etcdserverpb::ResponseHeader,
-    wire::{self, EtcdCall, operator_request},
+    wire,
 };
 use tokio::{
     sync::{Mutex, Semaphore},
@@ -35,8 +36,8 @@ use super::{
     reader, values,
 };
 use crate::{
-    access::Caller,
-    api::call::{self, CHANGE_MAX, Call},
+    access::{Caller, Refusals},
+    api::call::{CHANGE_MAX, Call, audit::outcome_of_error},
     context::NodeContext,
     handle::{Control, Handle, ReplicaState, RequestError},
 };
@@ -73,12 +74,22 @@ pub(crate) struct Shared {
     client: Client,
     cluster_id: u64,
     pub(super) logins: Logins,
+    /// Logs wrong passwords, also without TLS.
+    pub(super) refusals: Refusals,
     pub(super) pages: Pages,
     /// Permits one snapshot at a time.
     pub(super) snapshots: Arc<Semaphore>,
     /// The numbers of the last round of [`Store::catch_up`] that has started, and of the last that has succeeded.
     started_round: AtomicU64,
     finished_round: Mutex<u64>,
+}
+
+/// How an invalid login token is treated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tokens {
+    MustBeValid,
+    /// It is ignored if authentication is off.
+    MayBeLeftOver,
 }
 
 impl Deref for Store {
@@ -93,9 +104,19 @@ impl Store {
     pub(super) fn new(context: Arc<NodeContext>, client: Client) -> Store {
         let cluster_id = digest(&context.cluster.cluster_id);
         let (logins, snapshots) = (Logins::new(&context.cluster.keys), Arc::new(Semaphore::new(1)));
-        let (feed, pages, started_round, finished_round) = Default::default();
-        let shared =
-            Shared { context, feed, client, cluster_id, logins, pages, snapshots, started_round, finished_round };
+        let (feed, refusals, pages, started_round, finished_round) = Default::default();
+        let shared = Shared {
+            context,
+            feed,
+            client,
+            cluster_id,
+            logins,
+            refusals,
+            pages,
+            snapshots,
+            started_round,
+            finished_round,
+        };
         Store { shared: Arc::new(shared), sender: Sender::Anonymous, caller: None }
     }
 
@@ -125,24 +146,41 @@ impl Store {
                 );
                 elected.await.map(drop).map_err(|_| no_leader())?;
             }
-            if let Some(first) = self.guarding_group() {
-                let auth = first.key_auth();
-                let sender = self.identify(&caller, &auth).ok_or(Refusal::InvalidToken);
-                sender.and_then(|sender| auth.rights(&sender)?.check_root()).map_err(refused)?;
-                return Ok(entered(Sender::Anonymous));
-            }
-            let identify = || self.identify(&caller, &self.handle().key_auth());
-            if let Some(sender) = identify() {
+            if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
                 return Ok(entered(sender));
             }
             // The user may be newer than the state of this node.
             Box::pin(self.try_catch_up()).await;
-            let is_enabled = self.handle().key_auth().is_enabled;
-            let sender = identify().or((!is_enabled && !caller.must_be_etcd_user()).then_some(Sender::Anonymous));
-            sender.map(entered).ok_or_else(|| {
-                refused(if caller.login_token.is_some() { Refusal::InvalidToken } else { Refusal::Denied })
-            })
+            self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
         }
+    }
+
+    /// Establishes who a caller is to the keys of this group. It joins the prefixes of its user, etcd's users here, and the guard of group 1.
+    fn sender_of(&self, caller: &Caller, tokens: Tokens) -> Result<Sender, Refusal> {
+        let sender = if let Some(first) = self.guarding_group() {
+            let auth = first.key_auth();
+            auth.rights(&self.identify(caller, &auth).ok_or(Refusal::InvalidToken)?)?.check_root()?;
+            Sender::Anonymous
+        } else {
+            let auth = self.handle().key_auth();
+            match self.identify(caller, &auth) {
+                Some(sender) => sender,
+                None if tokens == Tokens::MayBeLeftOver && !auth.is_enabled && !caller.must_be_etcd_user() => {
+                    Sender::Anonymous
+                }
+                None if caller.login_token.is_some() => return Err(Refusal::InvalidToken),
+                None => return Err(Refusal::Denied),
+            }
+        };
+        Ok(caller.principal.confine(sender))
+    }
+
+    /// Asks the rights that a caller would have in a read. It is for what shows keys without reading them, such as the log.
+    pub(crate) fn shows(&self, caller: &Caller, may_see: impl FnOnce(&Rights<'_>) -> bool) -> bool {
+        let Ok(sender) = self.sender_of(caller, Tokens::MustBeValid) else { return false };
+        // Without a replica, this node does not know the users of the group.
+        let has_replica = self.has_replica(self.context.table.borrow().as_ref());
+        has_replica && self.handle().key_auth().rights(&sender).is_ok_and(|rights| may_see(&rights))
     }
 
     /// Returns `None` if the caller has an invalid token, or must be a user and is none.
@@ -209,19 +247,6 @@ impl Store {
         if has_ended { Err(refused(Refusal::Denied)) } else { Ok(()) }
     }
 
-    /// Records an administrative call in the audit log, unless it was refused.
-    pub(super) fn audit<T>(&self, method: &str, arguments: Vec<String>, outcome: &Result<T, Status>) {
-        let is_unknown = |status: &Status| status.code() == Code::Unavailable && !is_no_leader(status);
-        if let Some(caller) = self.caller.as_ref().filter(|_| outcome.as_ref().err().is_none_or(is_unknown)) {
-            let call = EtcdCall {
-                method: method.into(),
-                arguments,
-                user: self.sender.name().unwrap_or_default().escape_debug().to_string(),
-            };
-            call::record(&self.context, caller, operator_request::Request::Etcd(call), &Ok(()));
-        }
-    }
-
     /// Executes an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
     pub(super) async fn run(&self, op: Op) -> Result<Reply, Status> {
         if op.only_reads() {
@@ -255,17 +280,33 @@ impl Store {
         }
         let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
         let _call = call.transpose().map_err(|_| too_many())?;
+        let Some(mut record) = self.record_of(&op).map(Box::new) else {
+            return self.propose(op, None).await.and_then(accepted);
+        };
+        let note = record.replicate(&self.context);
+        record.begin(&self.context).await;
+        let reply = self.propose(op, note).await;
+        let outcome = match &reply {
+            Ok(reply) => outcome_of_keys(reply),
+            Err(status) => outcome_of_error(status).filter(|_| !is_no_leader(status)),
+        };
+        record.end(&self.context, outcome);
+        accepted(reply?)
+    }
+
+    /// Brings a change to the leader, and waits for its last piece.
+    async fn propose(&self, op: Op, audit: Option<Box<Note>>) -> Result<Reply, Status> {
         let until = Instant::now() + PIECES_MAX;
         loop {
-            let here = if self.leads() { self.run_here(op.clone()).await? } else { None };
+            let here = if self.leads() { self.run_here(op.clone(), audit.clone()).await? } else { None };
             let reply = match here {
                 Some(reply) => reply,
-                None => Box::pin(self.forward(&op)).await?.0,
+                None => Box::pin(self.forward(&op, audit.as_deref())).await?.0,
             };
             match reply.outcome {
                 Err(Refusal::Busy) if Instant::now() < until => {} // The leader lets it wait for its turn.
-                Ok(Outcome::Begun { index }) => return accepted(Box::pin(self.reply_to(index)).await?),
-                _ => return accepted(reply),
+                Ok(Outcome::Begun { index }) => return Box::pin(self.reply_to(index)).await,
+                _ => return Ok(reply),
             }
         }
     }
@@ -374,6 +415,13 @@ impl Store {
         if op.weight_bytes() > settings.request_bytes_max {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
+        // The keys would refuse this too, but with etcd's text, which does not name the prefixes. Its clients need that text.
+        if let (Sender::Within { spans, .. }, Op::Do(action), Some(caller)) = (&self.sender, &op, &self.caller)
+            && !caller.is_at_etcd_port
+            && Rights::within(spans).check_action(action).is_err()
+        {
+            return caller.logged(Err(caller.principal.beyond_prefixes("use these keys")));
+        }
         Ok(op.sent_by(&self.sender))
     }
 
@@ -382,9 +430,9 @@ impl Store {
     }
 
     /// The reply of this node; `None` if it certainly did nothing, and another node may lead.
-    async fn run_here(&self, op: Op) -> Result<Option<Reply>, Status> {
+    async fn run_here(&self, op: Op, audit: Option<Box<Note>>) -> Result<Option<Reply>, Status> {
         let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
-        match timeout(self.context.limit(CHANGE_MAX), execute(self.handle(), op, None)).await {
+        match timeout(self.context.limit(CHANGE_MAX), execute(self.handle(), op, None, audit)).await {
             Ok(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
             Ok(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | Err(_) => Err(unknown()),
             Ok(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
@@ -393,10 +441,13 @@ impl Store {
     }
 
     /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
-    async fn forward(&self, op: &Op) -> Result<(Reply, u64), Status> {
+    async fn forward(&self, op: &Op, audit: Option<&Note>) -> Result<(Reply, u64), Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
-        let reply =
-            self.client.call(wire::KeysRequest { operation, session: None }, self.context.limit(CHANGE_MAX)).await;
+        let audit = audit.map(|note| encode(note, 256).into()).unwrap_or_default();
+        let reply = self
+            .client
+            .call(wire::KeysRequest { operation, audit, session: None }, self.context.limit(CHANGE_MAX))
+            .await;
         let reply = reply.map_err(|error| match error {
             ClientError::NotDone(_) => no_leader(),
             ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
@@ -440,7 +491,7 @@ impl Store {
             return Ok(());
         }
         // Any read will do, even a refused one. A leader of an older release sends only the revision.
-        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }).await?;
+        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }, None).await?;
         self.handle()
             .replica_state()
             .wait_for(|replica_state| replica_state.applied >= applied)

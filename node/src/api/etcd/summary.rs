@@ -36,11 +36,9 @@ impl Store {
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
         let mut all = self.with_values(None, move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
         if store.check(|rights| rights.check_root()).is_err() {
-            all.more_locks += all.locks.drain(..).len() as u64;
-            all.more_keys += all.keys.drain(..).len() as u64;
-            all.more_leases += all.leases.drain(..).len() as u64;
-            (all.watches, all.more_watchers) = (Vec::new(), watchers as u64);
+            all.keep_only_counts();
         }
+        all.guarded = self.handle().key_auth().is_enabled || self.guarding_group().is_some();
         Ok(all)
     }
 

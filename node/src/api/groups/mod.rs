@@ -87,10 +87,15 @@ impl Groups for GroupsService {
     }
 
     async fn recover(&self, request: Request<wire::RecoverRequest>) -> Result<Response<wire::RecoverReply>, Status> {
-        let reply = self.continue_group(request.get_ref()).await;
-        let asked = Some(request.get_ref().clone()).filter(|asked| !asked.trial).map(Asked::Recover);
-        call::record(&self.context, &Caller::of(&request), asked, &reply);
-        reply.map(Response::new)
+        let recover = self.continue_group(request.get_ref());
+        if request.get_ref().trial {
+            return recover.await.map(Response::new);
+        }
+        let asked = Asked::Recover(request.get_ref().clone());
+        call::Record::of(&self.context, &Caller::of(&request), asked, Vec::new())
+            .around(&self.context, recover)
+            .await
+            .map(Response::new)
     }
 }
 

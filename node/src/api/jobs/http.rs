@@ -13,7 +13,7 @@ use super::{
     bulk::run::{Run, retry_dependents},
 };
 use crate::{
-    access::{Caller, Gate},
+    access::{Caller, Gate, Wait},
     net::listener::{self, Services},
 };
 
@@ -27,11 +27,16 @@ impl Node for ForCaller {
         self.caller.check(path)
     }
 
-    fn execute(&self, request: Request) -> Answer<'_, Outcome> {
-        match self.fan_out.forwarder.router.count() {
+    fn execute(&self, mut request: Request) -> Answer<'_, Outcome> {
+        let wait = match &mut request {
+            Request::Claim(claim) => self.caller.begin_wait(&mut claim.wait_ms),
+            _ => Wait::Uncounted,
+        };
+        let outcome: Answer<'_, Outcome> = match self.fan_out.forwarder.router.count() {
             1 => Box::pin(self.fan_out.forwarder.send(GroupId::FIRST, request, &self.caller)),
             _ => Box::pin(self.fan_out.execute(request, &self.caller)),
-        }
+        };
+        Box::pin(async move { wait.end_with(outcome.await?) })
     }
 
     fn get(&self, request: wire::GetRequest) -> Answer<'_, wire::GetReply> {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Op, Reply};
-use raftdeck_replica::group::Applied;
+use raftdeck_replica::group::{Applied, audited::outcome_of_jobs};
 use raftdeck_shared::wire::{self, answer::Outcome, call};
 use tonic::Status;
 
@@ -46,13 +46,27 @@ impl Leader {
             // To this caller, the jobs of other queues do not exist.
             self.read_job(wire::GetRequest { id: job.0, ..Default::default() }, caller).await?;
         }
+        if let (Op::Delete(delete), Some(_)) = (&proposal.op, caller.principal.queues()) {
+            Box::pin(self.check_own(&delete.jobs, caller)).await?;
+        }
         let decided = async {
             match self.reads_first(&proposal.op) {
                 true => Box::pin(self.read_and_propose(proposal, details, caller)).await,
                 false => self.group.propose(proposal).await,
             }
         };
-        self.complete(details, call.run(&self.group.context, caller, decided).await?).await
+        self.complete(details, call.run(&self.group.context, decided, outcome_of_jobs).await?).await
+    }
+
+    /// Refuses jobs of other queues than those of the caller. A job that is gone passes, because the call may be a repeated one.
+    async fn check_own(&self, jobs: &[JobId], caller: &Caller) -> Result<(), Status> {
+        until_readable(&self.group.context, 0).await?;
+        for id in jobs {
+            if self.group.look_up(*id).await?.job().is_some_and(|job| !caller.principal.may_use(&job.queue)) {
+                return Err(no_job(*id));
+            }
+        }
+        Ok(())
     }
 
     /// Adds what only the state database has: how a job ended, or the payloads of a claim.

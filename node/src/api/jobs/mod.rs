@@ -12,6 +12,7 @@
 //! `across::outbox` delivers what one group has for another. The other files have the conversions and reads of one topic each.
 
 mod across;
+mod audit;
 mod awaiting;
 mod bulk;
 mod convert;

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::call::{Call, refusal::session_refused, scope},
+    api::call::{Call, Record, refusal::session_refused, scope},
     handle::Proposal,
 };
 
@@ -78,13 +78,17 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let user = caller.principal.user().map(|user| &**user);
     let session = caller.logged(group.session(request.session().take(), user))?;
     let job = if let Queues::OfJob(id) = request.queues() { Some(JobId(id)) } else { None };
-    let (details, audit) = (Details { job, ..request.details() }, request.audit());
+    let details = Details { job, ..request.details() };
+    let mut audit = request
+        .audit()
+        .map(|asked| Record::of(&group.context, caller, asked, super::audit::arguments(request.clone().into_call())));
     // A request that is invalid is told so first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
     op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
     options::check_parents(&op, group.group_count())?;
-    let mut proposal = Proposal { op, session, wait: details.wait, user: None };
+    let note = audit.as_mut().and_then(|record| record.replicate(&group.context));
+    let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
     caller.logged(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
     let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
     Ok(Prepared { details, proposal, call })

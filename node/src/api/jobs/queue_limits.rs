@@ -11,7 +11,10 @@ use super::{
     group::Group,
     operations::{Details, Serve, unexpected},
 };
-use crate::api::call::refusal::stopping;
+use crate::{
+    access::{Caller, Principal},
+    api::call::refusal::stopping,
+};
 
 /// Most keys, and most running jobs, that are looked at while the replica waits.
 const LOOKED_AT_MAX: usize = 10_000;
@@ -44,19 +47,25 @@ impl Serve for wire::SetLimitsRequest {
 }
 
 impl Group {
-    pub(super) async fn read_limits(&self, request: wire::LimitsRequest) -> Result<wire::LimitsReply, Status> {
+    pub(super) async fn read_limits(
+        &self,
+        request: wire::LimitsRequest,
+        caller: &Caller,
+    ) -> Result<wire::LimitsReply, Status> {
         crate::api::call::until_readable(&self.context, request.min_index).await?;
-        let query = self.handle().query(|replica, _| {
+        let principal = caller.principal.clone();
+        let query = self.handle().query(move |replica, _| {
             let jobs = &replica.machine().service().jobs;
-            let queues = jobs.limited_queues().map(|(queue, limits)| to_wire(queue, limits)).collect();
-            wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs) }
+            let own = jobs.limited_queues().filter(|(queue, _)| principal.may_use(queue));
+            let queues = own.map(|(queue, limits)| to_wire(queue, limits)).collect();
+            wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs, &principal) }
         });
         query.await.map_err(|_| stopping())
     }
 }
 
 /// The jobs that limits hold back, by queue and by key, with the jobs that they wait for.
-fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
+fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
     let held = Vec::from_iter(jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX));
     let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for job in held.iter().filter(|job| job.state == JobState::Running) {
@@ -76,7 +85,7 @@ fn waits(jobs: &Jobs) -> Vec<wire::Wait> {
             line.running.iter().chain(&line.open).chain(&line.failed).take(BEHIND_MAX).map(|job| job.0).collect();
         Some(wire::Wait { queue: queue.into(), key: key.into(), waiting: line.waiting.len() as u64, next, behind })
     });
-    queues.chain(keys).take(WAITS_MAX).collect()
+    queues.chain(keys).filter(|wait| principal.may_use(&wait.queue)).take(WAITS_MAX).collect()
 }
 
 fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {

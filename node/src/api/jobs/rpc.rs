@@ -15,7 +15,7 @@ use super::{
     search::{self, page},
     stream::{self, Answers},
 };
-use crate::access::Caller;
+use crate::access::{Caller, Wait};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -82,8 +82,10 @@ impl Jobs for JobsService {
         Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }))
     }
 
-    async fn await_jobs(&self, request: Request<wire::AwaitJobsRequest>) -> Answer<wire::AwaitJobsReply> {
+    async fn await_jobs(&self, mut request: Request<wire::AwaitJobsRequest>) -> Answer<wire::AwaitJobsReply> {
         let caller = Caller::of(&request);
+        let wait =
+            request.get_mut().claim.as_mut().map_or(Wait::Uncounted, |claim| caller.begin_wait(&mut claim.wait_ms));
         let claim = request.get_ref().claim.clone().unwrap_or_default();
         let available = if self.router.passes_on(&request) {
             self.fan_out.await_in_any(claim, &caller).await?
@@ -91,6 +93,7 @@ impl Jobs for JobsService {
             let group = self.router.for_groups(&request, GroupSet::of_queues(&claim.queues, self.router.count()))?;
             group.until_claimable(request.into_inner(), &caller).await?
         };
+        wait.end(available)?;
         Ok(Response::new(wire::AwaitJobsReply { available }))
     }
 
@@ -130,7 +133,7 @@ impl Jobs for JobsService {
         {
             return answer;
         }
-        self.router.for_read(&request, "")?.read_limits(request.into_inner()).await.map(Response::new)
+        self.router.for_read(&request, "")?.read_limits(request.into_inner(), &caller).await.map(Response::new)
     }
 
     async fn workers(&self, request: Request<wire::WorkersRequest>) -> Answer<wire::WorkersReply> {
@@ -161,8 +164,10 @@ impl Jobs for JobsService {
         self.perform(request).await
     }
 
-    async fn claim(&self, request: Request<wire::ClaimRequest>) -> Answer<wire::ClaimReply> {
-        self.perform(request).await
+    async fn claim(&self, mut request: Request<wire::ClaimRequest>) -> Answer<wire::ClaimReply> {
+        let wait = Caller::of(&request).begin_wait(&mut request.get_mut().wait_ms);
+        let reply = self.perform(request).await?;
+        wait.end(!reply.get_ref().jobs.is_empty()).map(|()| reply)
     }
 
     async fn heartbeat(&self, request: Request<wire::HeartbeatLeasesRequest>) -> Answer<wire::HeartbeatLeasesReply> {

@@ -21,7 +21,7 @@ use futures_util::{
 use prost::Message as _;
 use raftdeck_jobs::SessionId;
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::{self, Applied};
+use raftdeck_replica::group::{self, Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     operations::OperationRequest as _,
@@ -42,7 +42,7 @@ use super::{
     payloads,
 };
 use crate::{
-    access::Caller,
+    access::{Caller, Wait},
     api::{
         call::{Call, refusal::unconfirmed},
         etcd,
@@ -74,7 +74,6 @@ struct Pending {
     convert: Convert,
     deadline: Instant,
     call: Call,
-    caller: Arc<Caller>,
 }
 
 /// A frame of a client, or of a node. Only a node names the origins of its calls, and cancels them.
@@ -88,7 +87,7 @@ impl Frame for wire::CallFrame {
     const IS_FORWARDED: bool = false;
 
     fn into_parts(self) -> wire::ForwardFrame {
-        wire::ForwardFrame { calls: self.calls, ..Default::default() }
+        wire::ForwardFrame { calls: self.calls, refused: self.refused, ..Default::default() }
     }
 }
 
@@ -163,6 +162,10 @@ struct CallStream {
     lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
     /// Those of the lookups that are forwarded claims which wait.
     cancellable: BTreeMap<u64, AbortHandle>,
+    /// The claims that want to wait.
+    waits: BTreeMap<u64, Wait>,
+    /// A claim has found no room to wait.
+    is_crowded: bool,
     /// Answers to send.
     ready: Vec<wire::Answer>,
 }
@@ -172,7 +175,20 @@ impl CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
         let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
         let (caller, cancellable) = (Arc::new(caller), BTreeMap::new());
-        CallStream { forwarder, named, caller, is_forwarded, pending, replies, outcomes, lookups, cancellable, ready }
+        CallStream {
+            forwarder,
+            named,
+            caller,
+            is_forwarded,
+            pending,
+            replies,
+            outcomes,
+            lookups,
+            cancellable,
+            waits: BTreeMap::new(),
+            is_crowded: false,
+            ready,
+        }
     }
 
     fn pending_count(&self) -> usize {
@@ -194,10 +210,10 @@ impl CallStream {
                 Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
                 frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
                     Some(frame) => {
-                        let wire::ForwardFrame { calls, origins, cancelled } = frame.into_parts();
+                        let wire::ForwardFrame { calls, origins, cancelled, refused } = frame.into_parts();
                         cancelled.iter().filter_map(|number| self.cancellable.get(number)).for_each(AbortHandle::abort);
                         wait_for_turn(calls.len()).await;
-                        self.take(calls, &origins)?;
+                        self.take(calls, &origins, refused)?;
                     }
                     None => is_open = false,
                 },
@@ -217,6 +233,10 @@ impl CallStream {
                 if frames.send(Ok(wire::AnswerFrame { answers })).await.is_err() {
                     return Ok(()); // The client has gone.
                 }
+            }
+            // An open stream keeps the slot of its connection, so the client is asked to end it.
+            if std::mem::take(&mut self.is_crowded) && self.pending_count() == 0 {
+                let _ = frames.send(Ok(wire::AnswerFrame::default())).await; // Fails if the client has gone.
             }
         }
         Ok(())
@@ -238,15 +258,30 @@ impl CallStream {
         Ok(callers)
     }
 
-    /// Hands the calls of a frame to the replicas of their groups.
-    fn take(&mut self, calls: Vec<wire::Call>, origins: &[wire::Origin]) -> Result<(), Status> {
+    /// Hands the calls of a frame to the replicas of their groups. `refused` are the answers to those that were not decoded.
+    fn take(
+        &mut self,
+        calls: Vec<wire::Call>,
+        origins: &[wire::Origin],
+        refused: Vec<wire::Answer>,
+    ) -> Result<(), Status> {
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
         let callers = self.callers(calls.len(), origins)?;
         let mut calls = Vec::from_iter(calls.into_iter().zip(callers));
+        let mut refused = BTreeMap::from_iter(refused.into_iter().map(|answer| (answer.number, answer)));
         calls.retain_mut(|(call, caller)| {
+            if let Some(answer) = refused.remove(&call.number) {
+                self.ready.push(answer);
+                return false;
+            }
+            if let Some(call::Request::Claim(claim)) = &mut call.request
+                && claim.wait_ms > 0
+            {
+                self.waits.insert(call.number, caller.begin_wait(&mut claim.wait_ms));
+            }
             if let Some(request) = self.for_all_groups(call) {
                 let fan_out = FanOut { forwarder: self.forwarder.clone() };
                 let caller = Arc::clone(caller);
@@ -303,16 +338,18 @@ impl CallStream {
                     let cancelled = |_| Err(Status::cancelled("the caller has gone"));
                     self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
                 }
-                // The leader reads something first.
+                // The leader reads or writes something first.
                 Ok((prepared, convert))
-                    if leader.reads_first(&prepared.proposal.op) || (is_limited && prepared.details.job.is_some()) =>
+                    if leader.reads_first(&prepared.proposal.op)
+                        || (is_limited && names_jobs(&prepared))
+                        || prepared.call.is_audited_here() =>
                 {
                     let outcome = execute(Arc::clone(leader), prepared, convert, caller);
                     self.lookups.push(Box::pin(async move { (number, outcome.await) }));
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
                     let (leader, deadline) = (Arc::clone(leader), now + call.within);
-                    self.pending.insert(number, Pending { leader, details, convert, deadline, call, caller });
+                    self.pending.insert(number, Pending { leader, details, convert, deadline, call });
                     proposals.push((number, proposal));
                 }
             }
@@ -355,11 +392,11 @@ impl CallStream {
 
     /// Answers a call that the replica has decided, unless it was answered at its deadline.
     fn decided(&mut self, number: u64, outcome: group::Outcome) {
-        let Some(Pending { leader, details, convert, call, caller, .. }) = self.pending.remove(&number) else {
+        let Some(Pending { leader, details, convert, call, .. }) = self.pending.remove(&number) else {
             return;
         };
         let outcome = outcome.map_err(|refused| leader.group.status(&refused.into()));
-        let mut applied = match call.end(&leader.group.context, &caller, outcome) {
+        let mut applied = match call.end(&leader.group.context, outcome, outcome_of_jobs) {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
@@ -374,6 +411,10 @@ impl CallStream {
 
     fn answer(&mut self, number: u64, outcome: Result<Outcome, Status>) {
         self.cancellable.remove(&number);
+        let outcome = match (self.waits.remove(&number), outcome) {
+            (Some(wait), Ok(outcome)) => wait.end_with(outcome).inspect_err(|_| self.is_crowded = true),
+            (_, outcome) => outcome,
+        };
         let outcome = outcome.unwrap_or_else(|status| Outcome::Failure(failure(&status)));
         self.ready.push(wire::Answer { number, outcome: Some(outcome) });
     }
@@ -384,10 +425,15 @@ impl CallStream {
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
             let outcome = Err(unconfirmed(pending.call.within));
-            let outcome = pending.call.end(&pending.leader.group.context, &pending.caller, outcome);
-            self.answer(number, outcome);
+            let outcome = pending.call.end(&pending.leader.group.context, outcome, outcome_of_jobs);
+            self.answer(number, outcome.and_then(|applied| (pending.convert)(pending.details, applied)));
         }
     }
+}
+
+/// Whether only its jobs tell which queues a request uses.
+fn names_jobs(prepared: &Prepared) -> bool {
+    prepared.details.job.is_some() || matches!(prepared.proposal.op, raftdeck_jobs::Op::Delete(_))
 }
 
 async fn execute(
@@ -430,7 +476,7 @@ mod tests {
     #[test]
     fn two_large_answers_do_not_share_a_frame() {
         let answer = |bytes| {
-            let failure = failure(&Status::aborted("x".repeat(bytes)));
+            let failure = wire::CallFailure { message: "x".repeat(bytes), ..Default::default() };
             wire::Answer { number: 1, outcome: Some(Outcome::Failure(failure)) }
         };
         assert_eq!(fitting(&[4 << 20, 4 << 20].map(answer)), 1);

@@ -8,6 +8,7 @@ use std::{
 };
 
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use raftdeck_shared::calls::{ERROR_TEXT_BYTES_MAX, cut_error};
 use tonic::{
     Status,
     body::Body,
@@ -46,7 +47,12 @@ impl HttpBody for ReplyBody {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Ok(frame)) = &mut frame
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            cut_status(trailers);
+        }
         if matches!(&frame, Some(Ok(frame)) if frame.is_data())
             && let Some((_, entered)) = &self.call
             && let Err(status) = entered.caller.check_unchanged()
@@ -65,5 +71,14 @@ impl HttpBody for ReplyBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+/// Cuts the text of an error in the headers or trailers of a reply. A client that cannot read it would take the outcome for unknown.
+pub(super) fn cut_status(headers: &mut HeaderMap) {
+    if headers.get(Status::GRPC_MESSAGE).is_some_and(|text| text.len() > ERROR_TEXT_BYTES_MAX)
+        && let Some(status) = Status::from_header_map(headers)
+    {
+        let _ = Status::new(status.code(), cut_error(status.message())).add_header(headers); // Any text can be encoded.
     }
 }

@@ -23,13 +23,16 @@ use tonic::{
 };
 
 use super::{
-    body::{ReplyBody, RequestBody},
+    body::{ReplyBody, RequestBody, cut_status},
     slots::Slot,
 };
 use crate::access::Caller;
 
 /// The one call whose reply is sent although its user has changed: it may have made that change.
 const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
+
+/// The calls that wait for a job. They have done nothing when their token expires, while the outcome of any other call is unknown.
+const CLAIMS: [&str; 3] = ["/raftdeck.v1.Jobs/Claim", "/raftdeck.v1.Jobs/AwaitJobs", "/v1/claims"];
 
 /// The services, as one connection calls them.
 #[derive(Clone, Debug)]
@@ -103,19 +106,24 @@ impl Counted {
             }
         };
         let checks_reply = path != CHANGE_USER;
-        if entered.caller.principal.user().is_some() {
+        let is_claim = CLAIMS.contains(&path);
+        if entered.caller.principal.certified_name().is_some() {
             request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
         }
         #[cfg(feature = "otel")]
         let span = raftdeck_host::telemetry::traces::begin(&request);
         let reply = routes.call(request);
         Box::pin(async move {
-            let reply = tokio::select! {
+            let mut reply = tokio::select! {
                 biased;
                 reply = reply => reply?,
                 // A claim that waits must not get a job any more.
-                status = entered.caller.changed(), if checks_reply => status.into_http(),
+                status = entered.caller.changed(), if checks_reply => {
+                    let is_refused = is_claim && entered.caller.has_expired();
+                    if is_refused { Status::unauthenticated(status.message()) } else { status }.into_http()
+                }
             };
+            cut_status(reply.headers_mut());
             #[cfg(feature = "otel")]
             raftdeck_host::telemetry::traces::end(span, &reply);
             Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, entered)) }))
@@ -124,7 +132,8 @@ impl Counted {
 }
 
 fn refuse(status: Status) -> <Counted as Service<Request<Body>>>::Future {
-    let response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
+    let mut response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
+    cut_status(response.headers_mut());
     Box::pin(async { Ok(response) })
 }
 

@@ -100,6 +100,7 @@ pub(crate) async fn serve_up_to(
 }
 
 async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
+    let room = Arc::new(slots.waiting_room());
     let (slots, mut stops) = (Arc::new(slots), stop.clone());
     let (ready, mut accepted) = mpsc::channel(CONNECTIONS_MAX);
     tokio::spawn(accept_all(listener, services.gate.clone(), services.takes_http1, ready));
@@ -111,6 +112,7 @@ async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop:
             next = accepted.recv() => next,
         };
         let Some((stream, caller)) = next else { break };
+        let caller = caller.waiting_in(&room);
         let slot = caller.address.and_then(|address| slots.take(address.ip()));
         match slot {
             Some(slot) => drop(served.spawn(serve_one((stream, caller), slot, services.clone(), stop.clone()))),

@@ -7,6 +7,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
@@ -29,6 +30,10 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Pause after an accept has failed, and between two looks at a preface that has come in part.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// HTTP/1.1 has no pings. These probes free the slot and the quota of a machine that has vanished, after about a minute.
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10)).with_retries(3);
 
 /// Accepts connections, and passes each on when its client has spoken. Ends when the receiver is gone.
 pub(super) async fn accept_all(
@@ -95,6 +100,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let _ = stream.set_nodelay(true); // Fails only if the connection is closed already.
+                let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE); // Likewise.
                 return stream;
             }
             Err(error) => {
@@ -104,5 +110,17 @@ async fn accept(listener: &TcpListener) -> TcpStream {
                 sleep(PAUSE).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_accepted_connection_is_probed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        assert!(SockRef::from(&accept(&listener).await).keepalive().unwrap());
     }
 }

@@ -8,6 +8,8 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
+use crate::access::WaitingRoom;
+
 /// A connection that is served.
 #[derive(Debug)]
 struct Connection {
@@ -54,12 +56,20 @@ impl Slots {
         Slots { connections: Mutex::default(), limit, reserved }
     }
 
+    fn address_limit(&self) -> usize {
+        self.limit.div_ceil(4)
+    }
+
+    pub(super) fn waiting_room(&self) -> WaitingRoom {
+        WaitingRoom::new(self.limit, self.address_limit())
+    }
+
     /// A slot for a connection from this address; `None` if all slots have calls.
     pub(super) fn take(self: &Arc<Slots>, address: IpAddr) -> Option<Slot> {
         let mut connections = self.lock();
         let is_from_there = |connection: &Connection| connection.address == address;
         let from_there = connections.with_place().filter(|connection| is_from_there(connection)).count();
-        let has_room = if !address.is_loopback() && from_there >= self.limit.div_ceil(4) {
+        let has_room = if !address.is_loopback() && from_there >= self.address_limit() {
             connections.make_room(is_from_there)
         } else {
             connections.with_place().count() < self.limit + self.reserved || connections.make_room(|_| true)

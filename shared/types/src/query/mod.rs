@@ -105,6 +105,20 @@ impl Comparison {
     }
 }
 
+impl Query {
+    /// Its text for logs and reports, which must have no part of a payload.
+    #[must_use]
+    pub fn to_logged(&self) -> String {
+        let mut query = self.clone();
+        for term in &mut query.terms {
+            if let Test::Text(TextField::Payload, text) = &mut term.test {
+                *text = "(hidden)".into();
+            }
+        }
+        query.to_string()
+    }
+}
+
 /// Each of these methods adds a condition. An empty list, an empty text or a duration of zero adds none.
 impl Query {
     /// The job is in one of these states.

@@ -8,7 +8,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "backups",
     about: "when backups were taken, and by whom",
-    read: Some(|api, request| Box::pin(audit::read(api, request, |seen| audit::backup_by(seen).is_some()))),
+    read: Some(|api, request| Box::pin(audit::read(api, request, "to make a backup"))),
     empty: "none among the last requests (A takes one)",
     actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],
     ..audit::LIST

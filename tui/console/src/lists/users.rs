@@ -14,7 +14,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "users",
     about: "users with their roles",
-    columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0)],
+    columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0), ("keys", 2)],
     read: Some(|api, request| Box::pin(read(api, request))),
     roles: ADMINS,
     empty: "none (A adds one)",

@@ -260,7 +260,7 @@ pub(crate) struct Model {
     pub(crate) refused: Option<Form>,
     pub(crate) verbs: Verbs,
     /// With TLS: who this console is to the nodes.
-    pub(crate) user: Option<(String, Role)>,
+    pub(crate) user: Option<(String, Vec<Role>)>,
     /// The name of this cluster in the config file, and all names there.
     pub(crate) context: Option<String>,
     pub(crate) contexts: Vec<String>,
@@ -333,7 +333,11 @@ impl Model {
 
     /// Checks that the role of this console is one of these.
     pub(crate) fn check_role(&self, what: &str, roles: &[Role]) -> Result<(), String> {
-        let Some((user, role)) = self.user.as_ref().filter(|(_, role)| !roles.contains(role)) else { return Ok(()) };
+        let Some((user, own)) = &self.user else { return Ok(()) };
+        if own.iter().any(|role| roles.contains(role)) {
+            return Ok(());
+        }
+        let role = raftdeck_control::text::users::role_list(own);
         let roles = Vec::from_iter(roles.iter().map(|role| role.as_str())).join(" or ");
         Err(format!("{what} needs the role {roles}, and {user} is {role}"))
     }

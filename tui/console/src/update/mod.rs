@@ -136,7 +136,8 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     };
     model.add_fact(Fact::Node(slot, news));
     if let Some(caller) = caller.filter(|_| model.live.nodes[slot.0].live()) {
-        model.user = caller.role.parse().ok().map(|role| (clean(&caller.user), role));
+        let roles: Option<Vec<_>> = caller.all_roles().iter().map(|role| role.parse().ok()).collect();
+        model.user = roles.map(|roles| (clean(&caller.user), roles));
     }
     status.map_or_else(Vec::new, |(status, known)| members::update(model, (slot, is_first), &status, known))
 }

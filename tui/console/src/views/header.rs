@@ -90,7 +90,9 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         (_, id) => format!("raftdeck {id}"),
     };
     let mut parts = vec![part(0, Tone::Title, fit(&title, width(&title).min(if brief { 20 } else { 40 }), false))];
-    parts.extend(model.user.as_ref().map(|(user, role)| part(3, Tone::You, format!("{user} ({role})"))));
+    parts.extend(model.user.as_ref().map(|(user, roles)| {
+        part(3, Tone::You, format!("{user} ({})", raftdeck_control::text::users::role_list(roles)))
+    }));
     parts.extend(model.read_only.then(|| part(3, Tone::You, "read-only".into())));
     if let Some(why) = world.refusal() {
         parts.push(part(1, Tone::Bad, why.trim_start_matches(REFUSED).to_owned()));

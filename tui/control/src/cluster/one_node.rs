@@ -97,11 +97,27 @@ pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result
     .await
 }
 
-/// Reads the last requests of operators from the audit log of a node.
-pub async fn audit(credentials: &Credentials, api: &str, limit: u32) -> Result<wire::AuditReply, Status> {
-    let request = Request::new(wire::AuditRequest { limit });
-    answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.audit(request).await })
-        .await
+/// Searches what a node has of the audit log.
+pub async fn audit(
+    credentials: &Credentials,
+    api: &str,
+    search: &wire::SearchAuditRequest,
+) -> Result<wire::AuditReply, Status> {
+    answer(credentials, api, READ_TIMEOUT, Request::new(search.clone()), search_audit).await
+}
+
+/// A node of an earlier release sends its last requests instead, which the caller filters when it merges the pages.
+pub async fn search_audit(
+    mut admin: AdminClient<Channel>,
+    search: Request<wire::SearchAuditRequest>,
+) -> Result<Response<wire::AuditReply>, Status> {
+    const REQUESTS_MAX: u32 = 1000;
+    match admin.search_audit(search).await {
+        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            admin.audit(wire::AuditRequest { limit: REQUESTS_MAX }).await
+        }
+        reply => reply,
+    }
 }
 
 /// Compacts the log of a node as far as possible.

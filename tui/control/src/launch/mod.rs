@@ -2,6 +2,7 @@
 //!
 //! All state is on disk: the call that starts a node ends, and the next call must find the node.
 
+pub mod audit;
 pub mod binary;
 pub mod bit_flip;
 pub mod certificates;

@@ -1,6 +1,6 @@
 //! Users as rows.
 
-use raftdeck_shared::wire::User;
+use raftdeck_shared::wire::{Grant, User};
 
 use super::{row::Row, tone::Tone};
 
@@ -9,14 +9,33 @@ pub fn user_row(user: &User) -> Row {
     let (state, tone) = if user.disabled { ("disabled", Tone::Bad) } else { ("enabled", Tone::Good) };
     Row::new(&user.name)
         .name("user", &user.name)
-        .field("role", (!user.disabled).then_some(&*grant.role))
+        .field("role", (!user.disabled).then(|| role_list(grant.all_roles())))
         .toned("state", state, tone)
         .field("tokens", user.tokens.len() as u64)
         .field("queues", queue_list(&grant.queues))
-        .argument("role", Some(grant.role))
+        .field("keys", key_list(&grant))
+        .argument("role", Some(grant.all_roles().join(",")))
+        .argument("key-prefix", Some(grant.key_prefixes.join(",")))
         .argument("queue", Some(grant.queues.join(",")))
 }
 
-pub fn queue_list(queues: &[String]) -> String {
+/// Such as `role worker; queues: mail; keys: shop/*`.
+pub fn describe_grant(grant: &Grant) -> String {
+    format!("role {}; queues: {}; keys: {}", role_list(grant.all_roles()), queue_list(&grant.queues), key_list(grant))
+}
+
+pub fn role_list(roles: &[impl ToString]) -> String {
+    Vec::from_iter(roles.iter().map(ToString::to_string)).join(", ")
+}
+
+fn key_list(grant: &Grant) -> String {
+    match &grant.key_prefixes[..] {
+        [] if grant.queues.is_empty() => "all".into(),
+        [] => "none".into(),
+        prefixes => Vec::from_iter(prefixes.iter().map(|prefix| format!("{prefix}*"))).join(", "),
+    }
+}
+
+fn queue_list(queues: &[String]) -> String {
     if queues.is_empty() { "all".into() } else { queues.join(", ") }
 }

@@ -1,7 +1,7 @@
 //! Turns a snapshot of etcd into a backup, which is then restored as any other.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{Read as _, Write as _},
     path::Path,
 };
@@ -34,6 +34,9 @@ pub(super) struct Converted {
     changes: u64,
 }
 
+/// A snapshot is converted in memory. This is twice the largest size that etcd recommends.
+const SNAPSHOT_BYTES_MAX: u64 = 16 << 30;
+
 /// Returns `None` if the file is no database of etcd.
 pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
     let mut start = Vec::new();
@@ -41,7 +44,9 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
     if !raftdeck_etcd_snapshot::is_snapshot(&start) {
         return Ok(None);
     }
-    let keys = Keys::from(raftdeck_etcd_snapshot::read(fs::read(path)?.into())?);
+    let keys = Keys::from(raftdeck_etcd_snapshot::read(
+        raftdeck_shared::text_file::read_bytes(path, SNAPSHOT_BYTES_MAX)?.into(),
+    )?);
     let mut converted = Converted {
         backup: NamedTempFile::new()?,
         keys: keys.len(),

@@ -7,13 +7,14 @@
 //! ```
 //!
 //! A recording has no keys and no screens, only what came from outside. The same facts make the same worlds again, so a recording
-//! is a demo, a bug report and a test at once.
+//! is a demo, a bug report and a test at once. Because it is passed on, it leaves out the data of users.
 //!
 //! A file whose last line is incomplete, because the machine died, is read up to there.
 
 use std::{
     fs::File,
-    io::{self, BufReader, BufWriter, Write as _},
+    io::{self, BufRead as _, BufReader, BufWriter, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -62,7 +63,7 @@ pub struct Writer {
 impl Writer {
     /// Begins with what is known now: the members, and the last status of each.
     pub fn begin(path: &Path, world: &World, history: &History) -> io::Result<Writer> {
-        let out = BufWriter::new(File::create_new(path)?);
+        let out = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(path)?);
         let mut writer = Writer { out, path: path.to_owned(), arrivals: history.arrivals, written: 0 };
         writer.line(&Head { raftdeck: "recording".into(), version: VERSION })?;
         if let Some(group) = world.selected {
@@ -86,7 +87,7 @@ impl Writer {
 
     fn fact(&mut self, at: Time, fact: Fact) -> io::Result<()> {
         self.written += 1;
-        self.line(&Record { at, fact })
+        self.line(&Record { at, fact: without_data(fact) })
     }
 
     fn line(&mut self, value: &impl Serialize) -> io::Result<()> {
@@ -99,12 +100,37 @@ impl Writer {
             if matches!(record.fact, Fact::Journal(_)) {
                 continue;
             }
-            self.written += 1;
-            self.line(record)?;
+            self.fact(record.at, record.fact.clone())?;
         }
         self.arrivals = history.arrivals;
         self.out.flush()
     }
+}
+
+/// Removes the values of keys, the payloads, results and steps of jobs, and the keys that not every viewer may see.
+fn without_data(mut fact: Fact) -> Fact {
+    const REMOVED: &str = "(not recorded)";
+    match &mut fact {
+        Fact::Keys(_, Some(Ok(summary))) => {
+            let summary = Arc::make_mut(summary);
+            if summary.guarded {
+                summary.keep_only_counts();
+            }
+            summary.locks.iter_mut().for_each(|lock| lock.client = REMOVED.into());
+            for key in &mut summary.keys {
+                key.value = REMOVED.into();
+                key.whole_value = None;
+            }
+        }
+        Fact::Job(job) => {
+            let job = Arc::make_mut(job);
+            job.payload.clear();
+            job.result.clear();
+            job.progress.iter_mut().flat_map(|progress| &mut progress.steps).for_each(|step| step.value.clear());
+        }
+        _ => {}
+    }
+    fact
 }
 
 pub fn read(path: &Path) -> Result<Vec<Record>, String> {
@@ -123,7 +149,9 @@ fn parse(mut input: impl io::BufRead) -> Result<Vec<Record>, (usize, String)> {
     let mut records: Vec<Record> = Vec::new();
     for number in 1.. {
         let mut text = String::new();
-        let read = input.read_line(&mut text).map_err(|e| (number, e.to_string()))?;
+        let read = io::Read::take(&mut input, LINE_MAX as u64 + 1)
+            .read_line(&mut text)
+            .map_err(|e| (number, e.to_string()))?;
         if text.len() > LINE_MAX {
             return Err((number, format!("a line of more than {LINE_MAX} bytes")));
         }
@@ -180,6 +208,18 @@ mod tests {
 
     fn parsed(text: &str) -> Result<usize, (usize, String)> {
         parse(text.as_bytes()).map(|records| records.len())
+    }
+
+    #[test]
+    fn keys_that_a_viewer_may_not_see_are_only_counted() {
+        use raftdeck_shared::wire::{KeyRow, KeysSummary};
+        for guarded in [false, true] {
+            let keys = vec![KeyRow { key: "db/password".into(), value: "hunter2".into(), ..Default::default() }];
+            let summary = Arc::new(KeysSummary { keys, guarded, ..Default::default() });
+            let line = serde_json::to_string(&without_data(Fact::Keys(crate::world::fact::Slot(0), Some(Ok(summary)))))
+                .unwrap();
+            assert!(!line.contains("hunter2") && line.contains("db/password") != guarded, "{line}");
+        }
     }
 
     #[test]

@@ -120,6 +120,13 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
     machine.apply(machine.applied() + 1, &Command::of(0, Op::Upgrade(LogFormat::NEWEST), None));
+    let change = raftdeck_access::Change::Grant(raftdeck_access::Grant::of(raftdeck_access::Role::Worker));
+    let grant = Op::Users(Box::new(raftdeck_access::Op { user: "u".into(), change }));
+    for trail in raftdeck_access::audit::Trail::ALL {
+        let note = raftdeck_access::audit::Note { trail, request: Vec::new(), records_refusal: true };
+        let audited = crate::group::audited::Audited { note, op: grant.clone() };
+        machine.apply(machine.applied() + 1, &Command::of(0, Op::Audited(Box::new(audited)), None));
+    }
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);
     }

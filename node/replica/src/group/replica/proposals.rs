@@ -146,6 +146,19 @@ impl<S: Founded> Replica<S> {
         }
     }
 
+    /// A node that may be unable to read an entry of this format. There is none once the log has reached the format.
+    #[must_use]
+    pub fn unconfirmed_reader(&self, format: LogFormat) -> Option<NodeId> {
+        if self.machine.format() >= format { None } else { self.formats.unconfirmed(&self.raft, format) }
+    }
+
+    /// Whether operations can carry their entries for the audit log. Only a leader knows that before the log has the format.
+    #[must_use]
+    pub fn replicates_audit(&self) -> bool {
+        self.machine.format().has(Feature::Audit)
+            || (self.raft.role() == RoleKind::Leader && self.unconfirmed_reader(Feature::Audit.since()).is_none())
+    }
+
     pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.formats.nodes = nodes.collect();
     }

@@ -123,7 +123,7 @@ impl Forwarder {
             }
             Method::Get => leader.read_job(decode(message)?, caller).await?.encode_to_vec(),
             Method::List => page::list(&leader.group, &decode(message)?, caller).await?.encode_to_vec(),
-            Method::Limits => leader.group.read_limits(decode(message)?).await?.encode_to_vec(),
+            Method::Limits => leader.group.read_limits(decode(message)?, caller).await?.encode_to_vec(),
             Method::Workers => leader.group.read_workers(decode(message)?).await?.encode_to_vec(),
             Method::Schedules => leader.group.read_schedules(decode(message)?).await?.encode_to_vec(),
             Method::Inquiry => leader.answer_inquiry(&decode::<Vec<u8>>(message)?, caller).await?.encode_to_vec(),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use raftdeck_access::audit::{Note, Outcome};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{
     BulkStep, JobId, Name, Op, Parcel, Relay, Reply, Selection, SessionCall, SessionId, Trim, limits::SESSION_TTL_MS,
@@ -62,6 +63,8 @@ pub(crate) enum Inquiry {
         groups: Vec<u64>,
     },
     Receive(Parcel),
+    /// Adds the start or the end of a bulk action to the audit log.
+    Audit(Note, Outcome),
     /// This and the next three are the steps of a bulk action.
     BulkStart,
     Select(Select),
@@ -180,6 +183,9 @@ impl Leader {
                     encode(&self.group.propose_own(Op::Relay(Relay::Keep { event, groups })).await.map(drop)?, 8)
                 }
                 Inquiry::Receive(parcel) => encode(&outbox::receive(&self.forwarder.router, parcel).await?, 8),
+                Inquiry::Audit(note, outcome) => {
+                    encode(&crate::api::call::audit::append(&self.group.context, note, outcome).await?, 8)
+                }
                 Inquiry::BulkStart => encode(&steps::start(&self.group).await?, 32),
                 Inquiry::Select(select) => encode(&steps::select(&self.group, select, caller).await?, 64),
                 Inquiry::BulkStep(step) => encode(&steps::change(&self.group, step).await?, 16),

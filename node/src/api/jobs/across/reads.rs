@@ -38,7 +38,11 @@ impl FanOut {
             sum.waits.extend(next.waits);
             sum.applied = 0;
         };
-        self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, add).await
+        let mut reply = self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, add).await?;
+        // A leader of an older release sends those of all queues.
+        reply.queues.retain(|limits| caller.principal.may_use(&limits.queue));
+        reply.waits.retain(|wait| caller.principal.may_use(&wait.queue));
+        Ok(reply)
     }
 
     pub(crate) async fn workers(&self, caller: &Caller) -> Result<wire::WorkersReply, Status> {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use raftdeck_access::audit::Outcome;
 use raftdeck_jobs::{BulkChange, BulkStep, JobChange, JobId, Selection, limits::BULK_JOBS_MAX};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
@@ -25,12 +26,13 @@ use super::steps::{Select, Selected, Start, Stepped};
 use crate::{
     access::Caller,
     api::{
-        call::{CHANGE_MAX, record_bulk, scope},
+        call::{CHANGE_MAX, Record, audit::RECORD_MAX, scope},
         jobs::{
             across::{
                 forward::{Forwarder, is_not_done, is_unknown, older_leader},
                 inquiry::Inquiry,
             },
+            audit::bulk_arguments,
             search::{self, AsOf},
         },
     },
@@ -66,6 +68,8 @@ pub(crate) struct Run {
     reply: BulkReply,
     /// Whether a change was sent to a group.
     has_begun: bool,
+    /// The group whose audit log has the start of the action, and still lacks its end.
+    audited_in: Option<GroupId>,
     /// The rate allows the next retries at this time.
     next_retry: Instant,
     /// The jobs that were retried, if their dependents are to follow.
@@ -94,6 +98,7 @@ impl Run {
             counts: watch::Sender::default(),
             reply: BulkReply::default(),
             has_begun: false,
+            audited_in: None,
             next_retry: Instant::now(),
             retried: Vec::new(),
             held_back: Vec::new(),
@@ -105,12 +110,14 @@ impl Run {
     }
 
     pub(crate) async fn run(mut self) -> Result<BulkReply, Status> {
-        self.audit(None);
         let outcome = self.run_in_all_groups().await;
         let Counts { done, skipped } = *self.counts.borrow();
+        self.reply.finished = outcome.is_ok();
+        if let Some(recorded) = self.audit_end() {
+            let _ = recorded.await; // Fails if the node stops.
+        }
         match outcome {
             Ok(()) => {
-                self.reply.finished = true;
                 Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
             }
             Err(status) if self.has_begun => Err(Status::unknown(format!(
@@ -137,6 +144,10 @@ impl Run {
                 Err(status) if status.code() == Code::Unimplemented => return Err(status),
                 Err(status) => outcome = Err(status),
             }
+        }
+        if let Some((group, _)) = started.first() {
+            self.audited_in = Some(*group);
+            self.audit(*group, None, Outcome::Begun).await;
         }
         // The end of a job may start a child in another group before the turn of that group. So blocked jobs end first.
         if matches!(self.action, BulkAction::Cancel | BulkAction::Terminate) && started.len() > 1 {
@@ -286,19 +297,43 @@ impl Run {
         }
     }
 
-    fn audit(&self, done: Option<u64>) {
+    /// Adds an entry to the audit log of a group or, failing that, of this node.
+    fn audit(&self, group: GroupId, done: Option<u64>, outcome: Outcome) -> impl Future<Output = ()> + use<> {
         let interrupted = done.is_some() && !self.reply.finished;
-        let entry =
-            wire::BulkAction { action: self.action.to_string(), query: self.query.to_string(), done, interrupted };
-        record_bulk(&self.forwarder.router.first().context, &self.caller, entry);
+        let bulk = Some(wire::BulkAction {
+            action: self.action.to_string(),
+            query: self.query.to_logged(),
+            done,
+            interrupted,
+        });
+        let asked = wire::OperatorRequest { bulk, arguments: bulk_arguments(&self.request), ..Default::default() };
+        let forwarder = self.forwarder.clone();
+        let record = Record::new(&forwarder.router.first().context, &self.caller, asked);
+        async move {
+            let context = &forwarder.router.first().context;
+            let inquiry = Inquiry::Audit(record.note(context), outcome.clone());
+            if forwarder.inquire::<()>(group, None, &inquiry, forwarder.limit(2 * RECORD_MAX)).await.is_ok() {
+                record.announce(context, outcome);
+            } else {
+                record.end(context, Some(outcome));
+                context.audit.flush().await;
+            }
+        }
+    }
+
+    /// Records the end once, in a task that outlasts the caller.
+    fn audit_end(&mut self) -> Option<tokio::task::JoinHandle<()>> {
+        let group = self.audited_in.take()?;
+        let done = self.counts.borrow().done;
+        let outcome = if self.reply.finished { Outcome::Done(String::new()) } else { Outcome::Unknown };
+        Some(tokio::spawn(self.audit(group, Some(done), outcome)))
     }
 }
 
-/// The end is recorded here, so that it is also recorded if the caller leaves.
+/// The end is also recorded if the caller leaves.
 impl Drop for Run {
     fn drop(&mut self) {
-        let done = self.counts.borrow().done;
-        self.audit(Some(done));
+        self.audit_end();
     }
 }
 

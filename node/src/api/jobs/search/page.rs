@@ -68,7 +68,8 @@ pub(crate) async fn list(
         }
     }
     reply.more = reply.next_before > 0;
-    reply.discarded = group.read_state_db(|conn, store| store.count_discarded(conn, DISCARDED_MAX)).await?;
+    let own = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
+    reply.discarded = group.read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX)).await?;
     Ok(reply)
 }
 

@@ -21,6 +21,7 @@ use crate::{
         group_effect,
     },
     failure::Failure,
+    launch::audit,
 };
 
 /// A killed process is gone within this time, or it was not killed.
@@ -49,7 +50,12 @@ impl Execute for Kill {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let (node, pid) = match self.hard {
-            true => (self.node.clone(), target.local("kill --hard")?.kill(&self.node)?),
+            true => {
+                let folder = target.local("kill --hard")?;
+                let pid = folder.kill(&self.node)?;
+                audit::record(folder, folder.node(&self.node)?, "kill --hard", &target.caller);
+                (self.node.clone(), pid)
+            }
             false => {
                 let view = View::gather(target).await;
                 let row = view.row(&self.node)?;

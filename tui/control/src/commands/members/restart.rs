@@ -95,6 +95,7 @@ async fn restart(target: &Target, folder: &Folder, node: &NodeEntry) -> Result<u
     ready::adopt(folder, node).await;
     let _notice = folder.tell_if_jobs_take_long(target.caller.clone());
     let started = folder.restart_node(&node.name)?;
+    crate::launch::audit::record(folder, node, "restart", &target.caller);
     ready::one(folder, node, &started).await?;
     Ok(started.process.pid)
 }

@@ -1,0 +1,33 @@
+//! What a user may do, and where.
+
+use std::collections::BTreeSet;
+
+use compact_str::CompactString;
+use raftdeck_types::Role;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// The user may do what any of them allows.
+    pub roles: BTreeSet<Role>,
+    /// The queues that it may use; empty for all.
+    pub queues: BTreeSet<CompactString>,
+    /// The keys that it may use begin with one of these. If there is none, it may use all keys, unless it has `queues`.
+    pub key_prefixes: BTreeSet<String>,
+}
+
+impl Grant {
+    /// One role, for all queues and keys.
+    pub fn of(role: Role) -> Grant {
+        Grant { roles: [role].into(), queues: BTreeSet::new(), key_prefixes: BTreeSet::new() }
+    }
+
+    /// The role that is shown to programs which know only one.
+    pub fn main_role(&self) -> Role {
+        self.roles.last().copied().unwrap_or(Role::Viewer)
+    }
+
+    pub fn is_limited(&self) -> bool {
+        !self.queues.is_empty() || !self.key_prefixes.is_empty()
+    }
+}

@@ -1,0 +1,143 @@
+//! Counts the items of the lists in a JSON body before it is parsed into values, which take many times its size.
+
+use std::fmt;
+
+use raftdeck_shared::decoding::{UNCHECKED_BYTES_MAX, check_list};
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// Maximum of the items in all lists of a request about jobs. A full bulk of jobs with all conditions and labels fits.
+pub(crate) const JSON_ITEMS_MAX: usize = 120_000;
+
+/// The fields with data of users. They are kept as text, so their lists cost nothing.
+const OPAQUE: [&str; 3] = ["payload", "result", "value"];
+
+/// Checks a body of one or more JSON values.
+///
+/// # Errors
+/// A list is beyond its own limit, all lists together have more than `items_max` items, or the body is no JSON.
+pub fn check(body: &[u8], items_max: usize) -> Result<(), String> {
+    if body.len() <= UNCHECKED_BYTES_MAX {
+        return Ok(());
+    }
+    let mut tally = Tally::default();
+    let parsed = count(body, &mut tally);
+    match tally {
+        Tally { too_long: Some(why), .. } => Err(why),
+        Tally { items, .. } if items > items_max => {
+            Err(format!("the lists of the request have {items} items, the limit is {items_max}"))
+        }
+        Tally { .. } => parsed.map_err(|error| error.to_string()),
+    }
+}
+
+fn count(mut body: &[u8], tally: &mut Tally) -> serde_json::Result<()> {
+    while !body.trim_ascii_start().is_empty() {
+        Counter { field: "", tally }.deserialize(&mut serde_json::Deserializer::from_slice(body))?;
+        // Only a stream of values tells where the first one ends.
+        let mut values = serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>();
+        values.next().transpose()?;
+        body = &body[values.byte_offset()..];
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Tally {
+    items: usize,
+    too_long: Option<String>,
+}
+
+/// Visits the value of a field, and keeps nothing of it.
+struct Counter<'a> {
+    field: &'a str,
+    tally: &'a mut Tally,
+}
+
+impl<'de> DeserializeSeed<'de> for Counter<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        if OPAQUE.contains(&self.field) {
+            json.deserialize_ignored_any(IgnoredAny).map(drop)
+        } else {
+            json.deserialize_any(self)
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for Counter<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        let mut items = 0;
+        // A list that is too long is reported as such, also if it ends with a mistake.
+        let end = loop {
+            match list.next_element_seed(Counter { field: "", tally: self.tally }) {
+                Ok(Some(())) => items += 1,
+                end => break end,
+            }
+        };
+        self.tally.items += items;
+        if let Err(invalid) = check_list(self.field, items) {
+            self.tally.too_long = Some(invalid.to_string());
+        }
+        end.map(drop)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
+        while let Some(field) = object.next_key::<String>()? {
+            object.next_value_seed(Counter { field: &field, tally: self.tally })?;
+        }
+        Ok(())
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<(), E> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_count_wherever_they_are_except_in_the_data_of_users() {
+        let list = vec!["{}"; 5000].join(",");
+        for (body, error) in [
+            (r#"{"jobs": [LIST]}"#, Some("bulk is 5000 jobs, the limit is 1000")),
+            (r#"{"j\u006fbs": [LIST, mistake"#, Some("bulk is 5000 jobs, the limit is 1000")),
+            (r#"{"jobs": [{"needs": [LIST]}]}"#, Some("list of labels is 5000 labels, the limit is 16")),
+            (r#"{"a": [LIST]} {"a": [LIST]}"#, Some("the lists of the request have 10000 items, the limit is 9000")),
+            (r#"{"a": [LIST, null, true, -1, 1, 0.5, ""]} "#, None),
+            (r#"{"jobs": [{"payload": {"jobs": [LIST, LIST]}}]}"#, None),
+        ] {
+            let checked = check(body.replace("LIST", &list).as_bytes(), 9000);
+            assert_eq!(checked.err().as_deref(), error, "{body}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Searches what this node has of the audit log: the entries in its replicas, and those in its own files.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use prost::Message as _;
+use raftdeck_access::audit::{Entry, Trail};
+use raftdeck_replica::storage::StateStore;
+use raftdeck_shared::{
+    audit::{self, Page},
+    wire::{AuditReply, Observation, SearchAuditRequest, observation::What},
+};
+use tokio::task::spawn_blocking;
+use tonic::Status;
+
+use crate::{
+    access::Caller,
+    api::{
+        call::{audit::set_outcome, refusal::stopping},
+        etcd::Store,
+    },
+    context::NodeContext,
+    handle::Handle,
+};
+
+const AUDIT_ROWS_MAX: u32 = 1000;
+
+/// Maximum of the entries that are read in one step.
+const STEP_ENTRIES_MAX: usize = 256;
+
+/// Whose requests a search finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Asked {
+    AnyNode,
+    /// For a client that joins the replies of all nodes without comparing ids.
+    ThisNode,
+}
+
+struct Search {
+    context: Arc<NodeContext>,
+    asked: Asked,
+    /// The groups of which the reader may see all keys.
+    readable: BTreeSet<u64>,
+    page: Page,
+}
+
+/// `stores` has the keys of each group.
+pub(super) async fn search(
+    context: &Arc<NodeContext>,
+    stores: &[Store],
+    caller: &Caller,
+    request: &SearchAuditRequest,
+    asked: Asked,
+) -> Result<AuditReply, Status> {
+    check(request).map_err(Status::invalid_argument)?;
+    let readable = stores.iter().zip(1..).filter(|(keys, _)| keys.shows(caller, |rights| rights.check_root().is_ok()));
+    let readable = readable.map(|(_, group)| group).collect();
+    let mut search = Search { context: Arc::clone(context), asked, readable, page: Page::new(request) };
+    context.audit.flush().await;
+    for trail in Trail::ALL {
+        if trail == Trail::Applications && !request.with_applications {
+            continue;
+        }
+        for (handle, group) in context.handles.iter().zip(1..) {
+            search.read_replica(handle, group, trail).await?;
+        }
+        let files = Arc::clone(&context.audit);
+        let read = spawn_blocking(move || files.read(trail, |entry| search.add(entry)).map(|()| search));
+        search = read.await.map_err(|_| stopping())?.map_err(unreadable)?;
+    }
+    Ok(search.page.finish())
+}
+
+fn check(SearchAuditRequest { limit, outcome, before, .. }: &SearchAuditRequest) -> Result<(), String> {
+    if !(1..=AUDIT_ROWS_MAX).contains(limit) {
+        return Err(format!("{limit} requests were asked for, expected 1 to {AUDIT_ROWS_MAX}"));
+    }
+    if !outcome.is_empty() && !audit::OUTCOMES.contains(&outcome.as_str()) {
+        return Err(format!("outcome is {outcome:?}, expected one of {}", audit::OUTCOMES.join(", ")));
+    }
+    if !before.is_empty() {
+        audit::parse_id(before).map_err(|expected| format!("before is {before:?}, {expected}"))?;
+    }
+    Ok(())
+}
+
+impl Search {
+    async fn read_replica(&mut self, handle: &Handle, group: u64, trail: Trail) -> Result<(), Status> {
+        let source = format!("g{group}{}", char::from(b'a' + trail as u8));
+        let mut before = u64::MAX;
+        loop {
+            let entries = entries_before(handle, trail, before).await?;
+            let Some((oldest, _)) = entries.last() else { return Ok(()) };
+            before = *oldest;
+            for (position, Entry { at_ms, request, outcome }) in entries {
+                if !self.page.reaches(at_ms) {
+                    return Ok(());
+                }
+                let mut entry = Observation { at_ms, ..Observation::decode(&request[..]).map_err(unreadable)? };
+                if let Some(What::Operator(asked)) = &mut entry.what {
+                    asked.id = audit::id(at_ms, &source, position);
+                    set_outcome(asked, outcome);
+                }
+                self.add(entry);
+            }
+        }
+    }
+
+    fn add(&mut self, mut entry: Observation) {
+        // Keys are hidden first, because a filter would tell their names.
+        if let Some(What::Operator(asked)) = &mut entry.what
+            && !self.readable.contains(&entry.group)
+        {
+            audit::hide_keys(asked);
+        }
+        if self.asked == Asked::AnyNode || entry.node == self.context.node.0 {
+            self.page.add(entry, &|node| self.context.book.name_of(node));
+        }
+    }
+}
+
+/// Memory is read first: what has left it is in the state database by then.
+async fn entries_before(handle: &Handle, trail: Trail, before: u64) -> Result<Vec<(u64, Entry)>, Status> {
+    let in_memory = handle.query(move |replica, _| {
+        let log = &replica.machine().service().audit;
+        (Vec::from_iter(log.unwritten(trail, before).take(STEP_ENTRIES_MAX)), log.last_index() > 0)
+    });
+    let (entries, is_used) = in_memory.await.map_err(|_| stopping())?;
+    if !entries.is_empty() || !is_used || before == 0 {
+        return Ok(entries);
+    }
+    handle
+        .read_state(move |conn| StateStore::audit_entries(conn, trail, before, STEP_ENTRIES_MAX))
+        .await
+        .map_err(unreadable)
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Status {
+    Status::data_loss(format!("the audit log cannot be read: {error}"))
+}

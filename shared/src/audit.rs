@@ -1,0 +1,182 @@
+//! Entries of the audit log: their ids, their file, and how a search selects a page of them.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Write as _},
+    os::unix::fs::FileExt as _,
+};
+
+use prost::Message as _;
+
+use crate::{
+    client::PAGE_BYTES,
+    describe::{Names, describe},
+    wire::{
+        AuditReply, Observation, OperatorRequest, SearchAuditRequest, observation::What, operator_request::Request,
+    },
+};
+
+/// The file in a data directory with the entries that are not replicated.
+pub const FILE: &str = "audit.jsonl";
+
+pub const DONE: &str = "done";
+pub const REFUSED: &str = "refused";
+/// It continues in steps.
+pub const BEGUN: &str = "begun";
+pub const UNKNOWN: &str = "unknown";
+pub const OUTCOMES: [&str; 4] = [DONE, REFUSED, BEGUN, UNKNOWN];
+
+/// Makes the id of an entry. Ids sort by time, and those of one source then by their number.
+#[must_use]
+pub fn id(at_ms: u64, source: &str, number: u64) -> String {
+    format!("{at_ms:013}-{source}-{number:010x}")
+}
+
+/// Checks the form of an id.
+///
+/// # Errors
+/// Says what was expected.
+pub fn parse_id(text: &str) -> Result<String, &'static str> {
+    let has_time = text.split_once('-').is_some_and(|(time, _)| time.len() == 13 && time.parse::<u64>().is_ok());
+    if has_time {
+        Ok(text.to_owned())
+    } else {
+        Err("expected the id of an entry, such as 1790000000000-g1a-0000000000")
+    }
+}
+
+#[must_use]
+pub fn request(entry: &Observation) -> Option<&OperatorRequest> {
+    if let Some(What::Operator(request)) = &entry.what { Some(request) } else { None }
+}
+
+/// Removes the names of keys, which are the further arguments of etcd's calls.
+pub fn hide_keys(asked: &mut OperatorRequest) {
+    if matches!(asked.request, Some(Request::Etcd(_))) {
+        asked.arguments.clear();
+    }
+}
+
+/// Appends lines to a file that is open for reading and appending, and syncs it.
+///
+/// # Errors
+/// The disk failed, or is full.
+pub fn append(mut file: &File, lines: &str) -> io::Result<()> {
+    let mut last = [b'\n'];
+    if let Some(place) = file.metadata()?.len().checked_sub(1) {
+        file.read_exact_at(&mut last, place)?;
+    }
+    // A crash or a full disk may have torn the last line, which must not take the next one with it.
+    let start = if last == [b'\n'] { "" } else { "\n" };
+    file.write_all(format!("{start}{lines}").as_bytes())?;
+    file.sync_data()
+}
+
+/// Collects the newest entries that match a search. They may come in any order, and more than once.
+#[derive(Debug)]
+pub struct Page {
+    search: SearchAuditRequest,
+    entries: BTreeMap<String, Observation>,
+    bytes: usize,
+    /// The id from which on no match was left out; empty if none was.
+    complete_from: String,
+}
+
+impl Page {
+    #[must_use]
+    pub fn new(search: &SearchAuditRequest) -> Page {
+        let search = SearchAuditRequest { text: search.text.to_lowercase(), ..search.clone() };
+        Page { search, entries: BTreeMap::new(), bytes: 0, complete_from: String::new() }
+    }
+
+    /// Whether an entry of this time, or an earlier one, could still change the page.
+    #[must_use]
+    pub fn reaches(&self, at_ms: u64) -> bool {
+        at_ms >= self.search.since_ms && id(at_ms + 1, "", 0) > self.complete_from
+    }
+
+    pub fn add(&mut self, mut entry: Observation, names: Names<'_>) {
+        let Some(What::Operator(asked)) = &mut entry.what else { return };
+        if asked.id.is_empty() {
+            // Earlier releases gave no ids.
+            asked.id = id(entry.at_ms, &format!("n{}", entry.node), crc32fast::hash(&asked.encode_to_vec()).into());
+        }
+        let id = asked.id.clone();
+        if id < self.complete_from || self.entries.contains_key(&id) || !self.matches(&entry, names) {
+            return;
+        }
+        self.bytes += entry.encoded_len();
+        self.entries.insert(id, entry);
+        while (self.entries.len() > self.search.limit as usize || self.bytes > PAGE_BYTES)
+            && let Some(second) = self.entries.keys().nth(1)
+        {
+            self.begin_at(second.clone());
+        }
+    }
+
+    /// Adds the page of one node.
+    pub fn merge(&mut self, page: AuditReply, names: Names<'_>) {
+        // Older entries of other nodes would hide the gap before this page.
+        if let Some(oldest) = page.requests.first().and_then(request).filter(|_| page.more) {
+            self.begin_at(oldest.id.clone());
+        }
+        page.requests.into_iter().for_each(|entry| self.add(entry, names));
+    }
+
+    #[must_use]
+    pub fn finish(self) -> AuditReply {
+        AuditReply { more: !self.complete_from.is_empty(), requests: self.entries.into_values().collect() }
+    }
+
+    fn begin_at(&mut self, id: String) {
+        while let Some(oldest) = self.entries.first_entry().filter(|oldest| *oldest.key() < id) {
+            self.bytes -= oldest.remove().encoded_len();
+        }
+        if id > self.complete_from {
+            self.complete_from = id;
+        }
+    }
+
+    fn matches(&self, entry: &Observation, names: Names<'_>) -> bool {
+        let SearchAuditRequest { before, user, outcome, text, since_ms, until_ms, .. } = &self.search;
+        let Some(asked) = request(entry) else { return false };
+        (before.is_empty() || asked.id < *before)
+            && (user.is_empty() || asked.principal == *user)
+            && (outcome.is_empty() || asked.outcome == *outcome)
+            && entry.at_ms >= *since_ms
+            && (*until_ms == 0 || entry.at_ms <= *until_ms)
+            && (text.is_empty() || describe(entry, names).is_some_and(|line| line.to_lowercase().contains(text)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_of_several_nodes_have_each_entry_once_although_they_are_cut_by_bytes() {
+        let entry = |at_ms: u64| {
+            let detail = "x".repeat(if at_ms.is_multiple_of(4) { PAGE_BYTES / 2 } else { 0 });
+            let asked = OperatorRequest { id: id(at_ms, "g1a", 0), detail, ..Default::default() };
+            Observation { at_ms, what: Some(What::Operator(Box::new(asked))), ..Default::default() }
+        };
+        let mut search = SearchAuditRequest { limit: 5, ..Default::default() };
+        let mut seen = Vec::new();
+        loop {
+            let mut merged = Page::new(&search);
+            for node in 0..3 {
+                let mut page = Page::new(&search);
+                (1..=30).filter(|at_ms| at_ms % 3 != node).for_each(|at_ms| page.add(entry(at_ms), &|_| String::new()));
+                merged.merge(page.finish(), &|_| String::new());
+            }
+            let page = merged.finish();
+            seen.extend(page.requests.iter().rev().map(|entry| entry.at_ms));
+            if !page.more {
+                break;
+            }
+            search.before.clone_from(&request(&page.requests[0]).unwrap().id);
+        }
+        assert_eq!(seen, Vec::from_iter((1..=30).rev()));
+    }
+}

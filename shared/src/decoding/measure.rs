@@ -1,0 +1,153 @@
+//! Measures an encoded request, and decodes it if it is within the limits.
+
+use bytes::Bytes;
+use prost::{
+    DecodeError, Message,
+    encoding::{self, DecodeContext, WireType},
+};
+use tonic::Status;
+
+use super::{
+    check_list,
+    schema::{Content, FIELD_BYTES, SCHEMA, Shape},
+};
+use crate::{calls::failure, wire};
+
+/// Maximum memory of a decoded request, without its texts and payloads. The largest valid bulk takes a third of it.
+const DECODED_BYTES_MAX: usize = 32 << 20;
+
+/// A message of a peer may take so many times its size in addition. The smallest log entries stay below that, and a follower that
+/// refused them would never catch up.
+const PEER_FACTOR: usize = 16;
+
+/// Maximum depth of messages within messages. It is that of prost.
+const DEPTH_MAX: usize = 100;
+
+/// The numbers of `calls` and `refused` in both kinds of frames.
+const CALLS_FIELD: u32 = 1;
+const REFUSED_FIELD: u32 = 70;
+
+/// A `Call` without its request.
+#[derive(Message)]
+struct CallNumber {
+    #[prost(uint64, tag = "1")]
+    number: u64,
+}
+
+pub(crate) fn decode<T: Message + Default>(mut encoded: Bytes) -> Result<T, Status> {
+    if let Some(shape) = SCHEMA.request::<T>() {
+        let extra_bytes = if shape.name == "MessageBatch" { PEER_FACTOR * encoded.len() } else { 0 };
+        match check(shape, &encoded, DECODED_BYTES_MAX + extra_bytes) {
+            Err(_) if matches!(&*shape.name, "CallFrame" | "ForwardFrame") => {
+                encoded = without_large_calls(shape, &encoded)?.into();
+                // The calls that remain are within the limit. This bounds the other fields.
+                check(shape, &encoded, 2 * DECODED_BYTES_MAX)?;
+            }
+            checked => drop(checked?),
+        }
+    }
+    T::decode(encoded).map_err(malformed)
+}
+
+/// Replaces the calls that are too large with their refusals, so that the other calls of the stream are not lost with them.
+fn without_large_calls(frame: &Shape, mut encoded: &[u8]) -> Result<Vec<u8>, Status> {
+    check_list("calls", count_calls(encoded)?).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+    let mut kept = Vec::new();
+    let mut left_bytes = DECODED_BYTES_MAX;
+    while !encoded.is_empty() {
+        let field = next_field(&mut encoded)?;
+        let checked = if field.number == CALLS_FIELD { check(frame, field.whole, DECODED_BYTES_MAX) } else { Ok(0) };
+        let refusal = match checked {
+            Ok(bytes) if bytes <= left_bytes => {
+                left_bytes -= bytes;
+                kept.extend_from_slice(field.whole);
+                continue;
+            }
+            Ok(_) => Status::resource_exhausted(format!(
+                "the calls of one frame take more than {DECODED_BYTES_MAX} bytes of memory, the limit; send this one again"
+            )),
+            Err(status) => status,
+        };
+        let call = CallNumber::decode(field.value).map_err(malformed)?;
+        let outcome = Some(wire::answer::Outcome::Failure(failure(&refusal)));
+        // The call keeps its place, by which a forwarded one has its origin.
+        encoding::message::encode(CALLS_FIELD, &call, &mut kept);
+        encoding::message::encode(REFUSED_FIELD, &wire::Answer { number: call.number, outcome }, &mut kept);
+    }
+    Ok(kept)
+}
+
+fn count_calls(mut frame: &[u8]) -> Result<usize, Status> {
+    let mut calls = 0;
+    while !frame.is_empty() {
+        calls += usize::from(next_field(&mut frame)?.number == CALLS_FIELD);
+    }
+    Ok(calls)
+}
+
+/// Returns the memory that a message would take, if that is within the limit.
+fn check(shape: &Shape, encoded: &[u8], bytes_max: usize) -> Result<usize, Status> {
+    let bytes = measure(shape, encoded, 0, &mut Vec::new())?;
+    if bytes <= bytes_max {
+        return Ok(bytes);
+    }
+    Err(Status::invalid_argument(match &*shape.name {
+        // Clients of etcd know this error by its text.
+        "TxnRequest" => "etcdserver: too many operations in txn request".to_owned(),
+        _ => format!("the lists of the request take {bytes} bytes of memory, the limit is {bytes_max}"),
+    }))
+}
+
+/// `counts` is a stack with the number of items in each field of the enclosing messages. It saves an allocation for each message.
+fn measure(shape: &Shape, mut encoded: &[u8], depth: usize, counts: &mut Vec<usize>) -> Result<usize, Status> {
+    if depth > DEPTH_MAX {
+        return Err(Status::invalid_argument(format!("the request has more than {DEPTH_MAX} levels, the limit")));
+    }
+    let mut bytes = shape.bytes;
+    if shape.fields.is_empty() || encoded.is_empty() {
+        return Ok(bytes);
+    }
+    let first = counts.len();
+    counts.resize(first + shape.fields.len(), 0);
+    while !encoded.is_empty() {
+        let Encoded { number, value, .. } = next_field(&mut encoded)?;
+        let Some(place) = shape.fields.iter().position(|field| field.number == number) else { continue };
+        let (items, item_bytes) = match shape.fields[place].content {
+            Content::Message(inner) => (1, measure(&SCHEMA.messages[inner], value, depth + 1, counts)?),
+            Content::Texts => (1, FIELD_BYTES),
+            // Each number ends with a byte whose highest bit is clear.
+            Content::Numbers => (value.iter().filter(|byte| **byte < 0x80).count(), size_of::<u64>()),
+        };
+        counts[first + place] += items;
+        bytes += items * item_bytes;
+    }
+    for (field, items) in shape.fields.iter().zip(counts.drain(first..)) {
+        check_list(&field.name, items).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+    }
+    Ok(bytes)
+}
+
+/// A field on the wire.
+struct Encoded<'a> {
+    number: u32,
+    /// With its number and its length.
+    whole: &'a [u8],
+    value: &'a [u8],
+}
+
+fn next_field<'a>(rest: &mut &'a [u8]) -> Result<Encoded<'a>, Status> {
+    let from_key = *rest;
+    let (number, wire_type) = encoding::decode_key(rest).map_err(malformed)?;
+    let from_value = *rest;
+    encoding::skip_field(wire_type, number, rest, DecodeContext::default()).map_err(malformed)?;
+    let mut value = &from_value[..from_value.len() - rest.len()];
+    if wire_type == WireType::LengthDelimited {
+        encoding::decode_varint(&mut value).map_err(malformed)?;
+    }
+    Ok(Encoded { number, whole: &from_key[..from_key.len() - rest.len()], value })
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is an argument of map_err")]
+fn malformed(error: DecodeError) -> Status {
+    Status::internal(error.to_string())
+}

@@ -1,0 +1,35 @@
+//! Adds to the audit log of a local node what is done to its process. The node cannot record that itself.
+
+use std::{fs::File, io};
+
+use raftdeck_shared::{
+    audit,
+    cluster::NodeEntry,
+    wire::{Observation, OperatorRequest, observation::What},
+};
+
+use super::Folder;
+use crate::{caller::Caller, text::now_ms};
+
+/// Records a command that is done. A failure is only a warning.
+pub fn record(folder: &Folder, node: &NodeEntry, command: &str, caller: &Caller) {
+    let at_ms = now_ms();
+    let asked = OperatorRequest {
+        from: format!("uid {} on its machine", rustix::process::getuid().as_raw()),
+        local_command: command.into(),
+        outcome: audit::DONE.into(),
+        id: audit::id(at_ms, &format!("p{}", node.id.0), std::process::id().into()),
+        ..Default::default()
+    };
+    let entry =
+        Observation { at_ms, node: node.id.0, what: Some(What::Operator(Box::new(asked))), ..Default::default() };
+    let line = serde_json::to_string(&entry).expect("an observation is JSON") + "\n";
+    let path = folder.home(node).join(audit::FILE);
+    let written = File::options().read(true).append(true).open(&path).and_then(|file| audit::append(&file, &line));
+    // A node without the file has never run.
+    if let Err(error) = written
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        caller.tell(&format!("warning: the audit log lacks this command: {}: {error}", path.display()));
+    }
+}
