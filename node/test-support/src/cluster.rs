@@ -250,7 +250,7 @@ impl Cluster {
     /// A client that knows all nodes, or one.
     pub fn client(&self, only: Option<&str>) -> Client {
         let nodes = self.file.nodes.iter().filter(|n| only.is_none_or(|name| n.name == name));
-        Client::new(nodes.map(|n| n.api.to_string())).unwrap()
+        Client::with_credentials(self.credentials(), nodes.map(|n| n.api.to_string())).unwrap()
     }
 
     /// A connection to one node. A [`Client`] would follow the leader.

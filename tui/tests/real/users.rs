@@ -24,7 +24,7 @@ pub(crate) fn add_user(cluster: &Cluster, name: &str, role: &str, queues: &[&str
 }
 
 pub(super) fn call(cluster: &Cluster, token: &str, line: &str) -> CallOutput {
-    CallOutput::of(&cluster.command(&Vec::from_iter(line.split(' '))).env("RAFTDECK_TOKEN", token).output().unwrap())
+    CallOutput::of(&cluster.command(&[]).args(line.split(' ')).env("RAFTDECK_TOKEN", token).output().unwrap())
 }
 
 pub(super) fn connect(cluster: &Cluster, token: &str) -> Channel {
@@ -42,7 +42,8 @@ fn a_token_works_after_a_restart_until_it_is_revoked_and_is_stored_nowhere() {
     let cluster = Cluster::with_tls(3);
     let token = add_user(&cluster, "alice", "submitter", &[]);
     cluster.call(&["restart", "--rolling", "--json"]).json();
-    assert_eq!(call(&cluster, &token, "submit echo hi --wait").code, 0);
+    let submitted = call(&cluster, &token, "submit echo hi --wait");
+    assert_eq!(submitted.code, 0, "{submitted:?}");
     assert_refused(&call(&cluster, &token, "user set alice --role admin"), "that needs the role admin");
     assert_refused(&call(&cluster, "alice.guess", "jobs"), "the token is unknown");
     let users = cluster.call(&["user", "list", "--json"]).json();

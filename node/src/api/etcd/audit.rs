@@ -38,7 +38,7 @@ impl Store {
             Op::Auth(change) => {
                 match change {
                     AuthChange::GrantPermission { span, access, .. } => {
-                        keys = vec![range(span), format!("access={access:?}")]
+                        keys = vec![range(span), format!("access={access:?}")];
                     }
                     AuthChange::RevokePermission { span, .. } => keys = vec![range(span)],
                     _ => {}
@@ -54,10 +54,10 @@ impl Store {
 fn add_deleted_ranges(action: &Action, ranges: &mut Vec<String>) {
     match action {
         Action::Delete(delete) if delete.span.single().is_none() && ranges.len() < RANGES_MAX => {
-            ranges.push(range(&delete.span))
+            ranges.push(range(&delete.span));
         }
         Action::Txn(txn) => {
-            txn.success.iter().chain(&txn.failure).for_each(|action| add_deleted_ranges(action, ranges))
+            txn.success.iter().chain(&txn.failure).for_each(|action| add_deleted_ranges(action, ranges));
         }
         _ => {}
     }
