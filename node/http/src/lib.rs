@@ -9,6 +9,7 @@ mod error;
 mod health;
 mod integers;
 mod jobs;
+pub mod lists;
 mod new_job;
 mod openapi;
 mod progress;
