@@ -42,7 +42,9 @@ impl ProblemCause {
             ProblemCause::AwaitsFounder => {
                 "start it; to begin without it, give it `joins = true` in the file of every node, and add it later"
             }
-            ProblemCause::Memory => "run or cancel jobs, delete keys, or give the nodes more memory",
+            ProblemCause::Memory => {
+                "run or cancel jobs, delete keys, use `raftdeck share free`, or give the nodes more memory"
+            }
             ProblemCause::SetAside => {
                 "inspect the files with `raftdeck recover NODE --set-aside`; delete them when all groups are ok"
             }

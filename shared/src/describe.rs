@@ -137,6 +137,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
             let who = if asked.principal.is_empty() { from } else { &format!("{} ({from})", asked.principal) };
             let what = match &asked.bulk {
                 Some(bulk) => bulk_action(bulk),
+                None if let Some(share) = &asked.share => share_change(share),
                 None => request(asked.request.as_ref()?, names),
             };
             format!("{who} asked {node} to {what}")
@@ -216,6 +217,16 @@ fn bulk_action(bulk: &crate::wire::BulkAction) -> String {
         Some(done) => format!(": done for {done}"),
     };
     format!("{} the jobs that match {}{end}", bulk.action, crate::plain::plain(&bulk.query))
+}
+
+fn share_change(change: &crate::wire::ShareChange) -> String {
+    let user = crate::plain::plain(&change.user);
+    if change.frees_keys {
+        return format!("free the {} of user {user}", if change.frees_jobs { "keys and jobs" } else { "keys" });
+    }
+    let [bytes, jobs] =
+        [change.memory_bytes, change.jobs].map(|limit| limit.map_or("unlimited".into(), |n| n.to_string()));
+    format!("set the share of user {user} to {bytes} bytes of memory and {jobs} jobs")
 }
 
 impl std::fmt::Display for StoredRecord {

@@ -9,6 +9,8 @@ mod backlog;
 mod figures;
 #[path = "../tests/real/large_keys.rs"]
 mod large_keys;
+#[path = "common/many_queues.rs"]
+mod many_queues;
 #[path = "../tests/real/terminal.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
 mod terminal;
@@ -34,7 +36,7 @@ use self::{
     terminal::Terminal,
 };
 
-const ALL: [(&str, Measure); 8] = [
+const ALL: [(&str, Measure); 9] = [
     ("failover", failover),
     ("commands", commands_without_a_leader),
     ("stop", stop),
@@ -43,6 +45,7 @@ const ALL: [(&str, Measure); 8] = [
     ("deletes", large_deletes),
     ("queries", backlog::queries),
     ("disk space", backlog::disk_space),
+    ("many queues", many_queues::claims),
 ];
 
 fn main() -> ExitCode {

@@ -9,7 +9,7 @@ use raftdeck_control::{
 };
 
 use crate::{
-    cluster::{audit, cert, doctor, faults, groups, init, logs, members, placement, status, up, user, watch},
+    cluster::{audit, cert, doctor, faults, groups, init, logs, members, placement, share, status, up, user, watch},
     completions, console,
     data::{backup, recover, restore},
     jobs::{limits, list, load, queues, schedule, submit, workers},
@@ -44,6 +44,7 @@ const FAMILIES: &[Family] = &[
     Family { name: "cert", help: "Make and list the certificates of a cluster with TLS" },
     Family { name: "user", help: "Manage the users of a cluster with TLS: roles, queues, lockouts" },
     Family { name: "token", help: "Create and revoke tokens, with which users call without a certificate" },
+    Family { name: "share", help: "Limit, list and free the memory and the backlog of users" },
 ];
 
 static FIRST: &[Verb] = &[
@@ -122,6 +123,13 @@ static LATER: &[Verb] = &[
     ),
     Verb::of::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
     Verb::of::<user::RevokeToken>("token revoke", "Revoke a token"),
+    Verb::of::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
+    Verb::of::<share::List>("share list", "List what each user holds and may hold"),
+    Verb::of::<share::Free>(
+        "share free",
+        "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
+    ),
+    Verb::of::<share::Remove>("share remove", "Remove the share of a user"),
     Verb::of::<recover::Recover>(
         "recover",
         "Continue a group or a cluster from a surviving node, after most nodes are lost for good",

@@ -32,7 +32,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     ),
     ("Coordination", &["lock", "elect", "keys", "services"]),
     ("Members", &["members", "add", "remove", "transfer", "groups", "drain", "move"]),
-    ("Security", &["cert", "user", "token", "audit"]),
+    ("Security", &["cert", "user", "token", "share", "audit"]),
     ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     ("Data", &["backup", "restore", "recover", "snapshot"]),
     ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),

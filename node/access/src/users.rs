@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use compact_str::CompactString;
-use raftdeck_machine::{At, Persisted, Table, Tracked};
+use raftdeck_machine::{At, Footprint as _, Persisted, Table, Tracked, tree_bytes};
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 
@@ -89,6 +89,11 @@ impl Table for UserTable {
     const NAME: &'static str = "users";
     type Key = CompactString;
     type Value = User;
+
+    fn heap_bytes(user: &User) -> u64 {
+        let names: u64 = user.queues.iter().map(CompactString::heap_bytes).sum();
+        tree_bytes::<CompactString>(user.queues.len()) + names + size_of_val(&user.tokens[..]) as u64
+    }
 }
 
 /// All users, by name.
@@ -148,6 +153,10 @@ impl Users {
     /// The share of the users in the state hash; 0 if there are none.
     pub fn digest(&self) -> u64 {
         self.0.digest()
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.0.heap_bytes()
     }
 
     pub fn table(&mut self) -> &mut dyn Persisted {

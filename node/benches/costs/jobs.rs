@@ -17,7 +17,7 @@ pub(crate) fn submit(jobs: usize) -> Op {
 
 pub(crate) fn claim(jobs: u32) -> Op {
     let (queues, handlers) = (vec!["default".into()], vec!["bench".into()]);
-    Op::Claim(Claim { worker: "bench".into(), queues, handlers, max_jobs: jobs, lease_ms: 10_000 })
+    Op::Claim(Claim { worker: "bench".into(), queues, handlers, max_jobs: jobs, lease_ms: 10_000, round_robin: false })
 }
 
 /// Acknowledges all jobs of a claim.

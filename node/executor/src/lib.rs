@@ -73,6 +73,7 @@ pub async fn run(
     let (registers, labels) = (!node.labels.is_empty(), node.labels);
     let options = Options {
         queues: Vec::new(),
+        round_robin: false,
         concurrency,
         labels,
         lease_ms,

@@ -71,6 +71,8 @@ struct Claim {
     lease_ms: Option<u64>,
     /// Wait for a job for this long, or 30 s if that is shorter.
     wait_ms: Option<u64>,
+    /// Take one job of each queue in turn, instead of the most urgent ones of all.
+    round_robin: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -150,6 +152,7 @@ async fn claim(call: Call, claim: Claim) -> Result<Claimed, Error> {
         lease_ms: claim.lease_ms.unwrap_or(LEASE_MS_DEFAULT),
         wait_ms: claim.wait_ms.unwrap_or(0),
         session: None,
+        round_robin: claim.round_robin.unwrap_or(false),
     };
     // Jobs that a lost attempt has leased return when their leases end, whether it is repeated here or by the worker.
     let reply = call.execute(request, Repeated::IsHarmless).await?;

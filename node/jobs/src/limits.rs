@@ -16,16 +16,10 @@ pub const LIVE_JOBS_MAX: usize = 1_000_000_000;
 /// not fire at all, and submits are refused.
 pub const MANY_JOBS: usize = 2_000_000;
 pub const SHORT_QUEUE_JOBS: u64 = 1_000;
-/// Approximate memory of a live job, without its payload.
+/// A generous figure for a warm job without its payload, where the real one is not at hand.
 pub const JOB_BYTES: u64 = 1000;
-/// The same for a cold one, without its packed record: its place in an index.
-pub const COLD_JOB_BYTES: u64 = 32;
-/// What a cold job with options takes in further indexes.
-pub const OPTION_INDEX_BYTES: u64 = 64;
 /// A tick ends when it has changed jobs with so many bytes of payloads.
 pub const TICK_BYTES_MAX: u64 = 16 << 20;
-/// Approximate memory of an idempotency key.
-pub const KEY_BYTES: u64 = 250;
 /// Most idempotency keys, all of which are in memory; beyond them, submits with new keys are refused.
 pub const KEYS_MAX: usize = 2_000_000;
 /// How long an idempotency key is kept.
@@ -70,6 +64,12 @@ pub const CLAIM_BYTES_MAX: usize = BULK_BYTES_MAX;
 pub const PARENT_RESULTS_BYTES_MAX: usize = 2 << 20;
 /// Most jobs one tick moves, and most keys it drops; what is left is still due, and the next tick moves it.
 pub const TICK_MOVES_MAX: u32 = 10_000;
+/// The same from log format 5 on, for each kind of work by itself.
+pub const STEP_MOVES_MAX: u32 = 1_000;
+/// How much work that others have left an operation does on its way, from log format 5 on. Ticks do the rest.
+pub const PASSING_MOVES_MAX: u32 = 16;
+/// Most users with a share.
+pub const SHARES_MAX: usize = 10_000;
 
 /// The bounds of the state as values, so that tests can reach them.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     index::{counts::QueueCounts, recent::MissingRecent},
     job::{FinishedJobs, Job},
-    limits::PAYLOAD_ROW_BYTES_MIN,
+    limits::{ERROR_BYTES_MAX, PAYLOAD_ROW_BYTES_MIN},
     state::{
         Jobs,
         block::Block,
@@ -114,7 +114,9 @@ impl Job {
     /// About what its record takes in the state database, without the payload and the result.
     pub fn head_bytes(&self) -> usize {
         let history_bytes: usize = self.history.iter().map(|event| EVENT_BYTES + event.note.len()).sum();
-        RECORD_BYTES + history_bytes + self.end.error.as_deref().map_or(0, str::len)
+        // Texts that are absent are taken for one long error.
+        let absent_bytes = if self.lacks_notes() { ERROR_BYTES_MAX } else { 0 };
+        RECORD_BYTES + absent_bytes + history_bytes + self.end.error.as_deref().map_or(0, str::len)
     }
 }
 
@@ -137,6 +139,8 @@ impl Jobs {
             outbox,
             locks,
             results,
+            rotations,
+            ledger,
             ..
         } = self;
         vec![
@@ -162,6 +166,10 @@ impl Jobs {
             &mut outbox.events,
             locks,
             &mut results.table,
+            &mut limited.sweeps,
+            &mut rotations.table,
+            &mut ledger.shares,
+            &mut ledger.charges,
         ]
     }
 
@@ -198,7 +206,7 @@ impl Jobs {
         let changed = std::mem::take(&mut self.changed);
         let take = |id: JobId| {
             self.live.take_changed(id).unwrap_or_else(|| {
-                let job = &self.finished[&id];
+                let job = self.finished.get(&id).expect("a changed job is live or finished");
                 let digest = job.digest();
                 self.finished_digest = self.finished_digest.wrapping_add(digest);
                 (Arc::clone(job), digest)
@@ -267,6 +275,10 @@ impl Jobs {
             self.outbox.events.digest(),
             self.locks.digest(),
             self.results.table.digest(),
+            self.limited.sweeps.digest(),
+            self.rotations.table.digest(),
+            self.ledger.shares.digest(),
+            self.ledger.charges.digest(),
         ];
         let tables_digest = tables.into_iter().fold(sessions_digest, u64::wrapping_add);
         digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))
@@ -278,13 +290,13 @@ impl Jobs {
     /// The tables do not match each other or the jobs.
     pub fn complete(&mut self, meta: &Meta, live: impl Iterator<Item = Stored>) -> Result<(), RestoreError> {
         self.take_meta(meta)?;
-        self.keys.restore();
+        self.keys.restore(&mut self.ledger);
         self.schedules.restore();
         self.uniques.restore();
         self.limited.restore();
         self.batches.restore();
-        self.workers.restore();
-        self.results.restore();
+        self.workers.restore(&mut self.ledger);
+        self.ledger.restore();
         let mut found = LiveSummary::default();
         for stored in live {
             let job = match stored {
@@ -313,13 +325,16 @@ impl Jobs {
     }
 
     fn load_block(&mut self, block: Block, found: &mut LiveSummary) {
-        for kind in &block.summary.kinds {
+        for (place, kind) in block.summary.kinds.iter().enumerate() {
             let jobs = block.jobs(kind);
+            if let Some(owner) = block.summary.owners.get(&place) {
+                self.ledger.count_jobs(owner, [&kind.handler, &kind.queue], 0, jobs.len() as i64);
+            }
             *found.counts.entry(kind.queue.clone()).or_default().get_mut(kind.state) += jobs.len() as u64;
             if kind.state == JobState::Available {
                 self.ready.insert_all([&kind.handler, &kind.queue], kind.priority, jobs);
             } else {
-                self.due.insert_all(jobs);
+                self.due.insert_all(&kind.queue, jobs);
             }
         }
         self.live.insert_block(block);

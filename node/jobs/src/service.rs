@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use raftdeck_machine::{
-    Admission, At, DecodeError, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode, encode,
+    Admission, At, DecodeError, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode,
+    encode,
 };
 use raftdeck_types::{JobId, LeaseToken};
 use serde::{Deserialize, Serialize};
@@ -35,9 +36,10 @@ impl Service for Jobs {
 
     fn apply(&mut self, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
         self.pace.begin_operation();
+        let most = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
         let reply = op.apply(self, at, events);
         if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
-            self.spread_signals(self.bounds.tick_moves_max, at, events);
+            self.spread_signals(most, at, events);
         }
         reply
     }
@@ -46,9 +48,11 @@ impl Service for Jobs {
         // Signals that have not reached all jobs are due at once.
         let signals = (!self.blocked.signals.is_empty()).then_some(0);
         let others = [
-            self.keys.due_ms(&self.bounds).map(|due_ms| self.skipped.to_log(due_ms)),
+            self.keys.due_ms(&self.bounds, &self.ledger).map(|due_ms| self.skipped.to_log(due_ms)),
             self.schedules.due_ms(),
             self.limited.due_ms(),
+            (!self.limited.sweeps.is_empty()).then_some(0),
+            self.uniques.due_ms().filter(|_| self.format.has(Feature::FairSteps)),
             self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
@@ -62,7 +66,7 @@ impl Service for Jobs {
             // The leader proposes the call again, with a newer record.
             reply if reply.is_outdated() => return None,
             // The client tries again when there may be room.
-            Reply::Submitted(Err(SubmitRefusal::QueueFull { .. })) => return None,
+            Reply::Submitted(Err(SubmitRefusal::QueueFull { .. } | SubmitRefusal::BeyondShare(_))) => return None,
             Reply::Claimed(jobs) => Kept::Claim(jobs.iter().map(|job| job.id).collect()),
             reply => Kept::Whole(reply.clone()),
         };
@@ -79,11 +83,19 @@ impl Service for Jobs {
     }
 
     fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
-        op.admit(self, in_flight)
+        self.share_refusal(op).map_or_else(|| op.admit(self, in_flight), Admission::Full)
+    }
+
+    fn largest_holder(&self) -> Option<String> {
+        self.describe_largest_holder()
+    }
+
+    fn unfair_use(&self, op: &Op, limit: u64) -> Option<String> {
+        self.default_share_refusal(op, limit)
     }
 
     fn nothing(op: &Op) -> Option<Reply> {
-        matches!(op, Op::Claim(_)).then_some(Reply::Claimed(Vec::new()))
+        op.as_claim().map(|_| Reply::Claimed(Vec::new()))
     }
 
     fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Op>) -> bool {
@@ -103,9 +115,9 @@ impl Service for Jobs {
             }
             op => matches!(op, Op::Submit(_)),
         };
-        let submitted = proposed.filter(is_plain).flat_map(Op::new_jobs);
+        let submitted = proposed.map(Op::unowned).filter(is_plain).flat_map(Op::new_jobs);
         let chosen = waiting::choose(self, waiting, submitted, in_flight.filter_map(Op::as_claim));
-        chosen.into_iter().map(|(number, claim)| (number, Op::Claim(claim))).collect()
+        chosen.into_iter().map(|(number, claim)| (number, claim.into_logged())).collect()
     }
 
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {

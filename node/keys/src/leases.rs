@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_machine::{Skipped, Table, Tracked};
+use raftdeck_machine::{Footprint, Skipped, Table, Tracked, tree_bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::{LeaseId, Refusal};
@@ -88,6 +88,15 @@ pub(crate) struct Leases {
     keys: BTreeMap<LeaseId, BTreeSet<Bytes>>,
     /// By the time at which they end, were there no time from which all count.
     due: BTreeSet<(u64, LeaseId)>,
+}
+
+impl Footprint for Leases {
+    fn heap_bytes(&self) -> u64 {
+        let Self { table, pauses, skipped: _, keys, due } = self;
+        // Each set has at least its root. What a further key adds is counted with that key.
+        let sets = tree_bytes::<(LeaseId, BTreeSet<Bytes>)>(keys.len()) + keys.len() as u64 * tree_bytes::<Bytes>(1);
+        table.heap_bytes() + pauses.heap_bytes() + due.heap_bytes() + sets
+    }
 }
 
 impl Leases {

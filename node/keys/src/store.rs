@@ -1,6 +1,6 @@
 //! The store: applies operations to the history of the keys, and to the leases.
 
-use raftdeck_machine::{At, Feature, LogFormat, Persisted, Skipped, Table, Tracked};
+use raftdeck_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -508,13 +508,19 @@ impl Keys {
 
     /// The memory that keys, their history and leases take, roughly.
     pub fn memory_bytes(&self) -> u64 {
-        const LEASE_BYTES: u64 = 200;
-        self.bytes() - self.absent_bytes() + self.leases.table.len() as u64 * LEASE_BYTES
+        self.bytes() - self.absent_bytes() + self.leases.heap_bytes()
     }
 
     /// The same when all values are on disk that may be.
     pub fn least_memory_bytes(&self) -> u64 {
         self.memory_bytes() - self.history.changes.warm_bytes()
+    }
+
+    /// The memory of the tables that hold no keys and no leases.
+    pub fn overhead_bytes(&self) -> u64 {
+        let Self { history: _, leases: _, pieces, fences: _, numbers, restrictions } = self;
+        let of_pieces = pieces.table.heap_bytes() + pieces.replies.heap_bytes();
+        of_pieces + numbers.heap_bytes() + restrictions.table.heap_bytes()
     }
 
     /// The part of [`Keys::bytes`] that is only on disk.

@@ -127,3 +127,9 @@ pub fn encode_record(value: &impl Serialize) -> Vec<u8> {
         Err(_) => postcard::to_allocvec(value).expect("plain values always have an encoding"),
     }
 }
+
+/// The length of what [`encode_record`] would return.
+pub(crate) fn record_bytes(value: &impl Serialize) -> usize {
+    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
+        .expect("plain values always have an encoding")
+}

@@ -51,6 +51,14 @@ pub enum Feature {
     Repair,
     /// A step of a bulk action is one operation.
     BulkSteps,
+    /// What a user adds is charged to that user, who may have a share.
+    Shares,
+    /// A claim can take from its queues in turn.
+    RoundRobin,
+    /// The texts of a job that has many are no part of its digest, so they can leave memory.
+    NotesOnDisk,
+    /// Ticks are short, and queues take turns in them. New limits for ordering keys take effect in steps.
+    FairSteps,
 }
 
 impl Feature {
@@ -68,6 +76,7 @@ impl Feature {
             | Feature::ValueRows
             | Feature::EtcdReplies
             | Feature::KeyPieces => LogFormat(4),
+            Feature::Shares | Feature::RoundRobin | Feature::NotesOnDisk | Feature::FairSteps => LogFormat(5),
             Feature::PayloadStoredOnce | Feature::Repair | Feature::BulkSteps => LogFormat(5),
         }
     }

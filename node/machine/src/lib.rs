@@ -11,17 +11,22 @@
 //! replica knows the machine and none of the rules inside.
 
 mod codec;
+mod collections;
 mod command;
+mod footprint;
 mod format;
 mod machine;
 mod service;
 mod sessions;
 mod skipped;
 mod table;
+mod visits;
 
 pub use self::{
     codec::{DecodeError, decode, decode_record, digest, encode, encode_record},
+    collections::{Map, Set, ValueMut},
     command::{Call, Command, Operation},
+    footprint::{Footprint, tree_bytes},
     format::{Feature, LogFormat},
     machine::{Answer, Applied, Changes, Machine, RestoreError},
     service::{Admission, At, Meta, Service, SessionReply, Waitlist},
@@ -31,4 +36,5 @@ pub use self::{
     },
     skipped::Skipped,
     table::{Key, KeyKind, Persisted, Schema, Table, TableChanges, TableKey, Tracked},
+    visits::visits,
 };

@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::{
-    At, Call, Command, DecodeError, Feature, LastCall, LogFormat, Meta as _, Operation as _, Persisted, Service,
-    SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
+    At, Call, Command, DecodeError, Feature, Footprint as _, LastCall, LogFormat, Meta as _, Operation as _, Persisted,
+    Service, SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
     format::FormatTable,
     sessions::{CallState, Sessions},
     skipped::{ROW, SkippedTable},
@@ -179,6 +179,12 @@ impl<S: Service> Machine<S> {
     /// The state of the service.
     pub fn service(&self) -> &S {
         &self.service
+    }
+
+    /// As [`Service::overhead_bytes`], with the tables of the machine.
+    pub fn overhead_bytes(&self) -> u64 {
+        let Self { applied: _, now_ms: _, skipped, format, sessions, service } = self;
+        skipped.heap_bytes() + format.heap_bytes() + sessions.heap_bytes() + service.overhead_bytes()
     }
 
     /// See [`Service::take_settings`].

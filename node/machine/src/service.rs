@@ -52,12 +52,27 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// and not applied.
     fn admit<'a>(&self, op: &Self::Op, in_flight: impl Iterator<Item = &'a Self::Op>) -> Admission;
 
-    /// The memory that the state takes, roughly.
+    /// The memory of what users have added to the state, and can remove.
     fn memory_bytes(&self) -> u64 {
         0
     }
 
-    /// How much of that memory counts against `limit` for this operation. `None` if it adds nothing that lasts.
+    /// The rest of its memory. The service bounds that by itself, and no user can free it.
+    fn overhead_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Says who or what holds most of the memory.
+    fn largest_holder(&self) -> Option<String> {
+        None
+    }
+
+    /// Why an operation would give one user too much of the memory `limit`.
+    fn unfair_use(&self, _op: &Self::Op, _limit: u64) -> Option<String> {
+        None
+    }
+
+    /// How much of [`Service::memory_bytes`] counts against `limit` for this operation. `None` if it adds nothing that lasts.
     fn memory_before(&self, _op: &Self::Op, _limit: u64) -> Option<u64> {
         None
     }

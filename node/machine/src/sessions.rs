@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Key, KeyKind, Table, TableKey, Tracked, digest};
+use crate::{Key, KeyKind, Table, TableKey, Tracked, digest, footprint};
 
 /// Most sessions; beyond them the one that was idle the longest expires.
 pub const SESSIONS_MAX: usize = 100_000;
@@ -144,6 +144,10 @@ impl Table for SessionTable {
     const IS_LARGE: bool = true;
     type Key = SessionId;
     type Value = SessionEntry;
+
+    fn heap_bytes(entry: &SessionEntry) -> u64 {
+        entry.reply_bytes() as u64
+    }
 }
 
 /// The open sessions.
@@ -156,7 +160,10 @@ pub(crate) struct Sessions {
     /// Sum of the sizes of all kept answers.
     reply_bytes: usize,
     reply_bytes_of: BTreeMap<SessionOwner, usize>,
+    count_of: BTreeMap<SessionOwner, usize>,
 }
+
+footprint!(Sessions { table, by_age, reply_bytes_of, count_of }, fixed { limits, reply_bytes });
 
 /// Whether a call is to run.
 pub(crate) enum CallState<'a> {
@@ -174,6 +181,7 @@ impl Sessions {
         self.by_age = self.table.iter().map(|(id, entry)| (entry.active_ms, *id)).collect();
         for (session, entry) in self.table.iter() {
             *self.reply_bytes_of.entry(session.owner()).or_default() += entry.reply_bytes();
+            *self.count_of.entry(session.owner()).or_default() += 1;
         }
         self.reply_bytes = self.reply_bytes_of.values().sum();
     }
@@ -184,6 +192,7 @@ impl Sessions {
             self.make_room_for(session.owner());
         }
         self.by_age.insert((now_ms, session));
+        *self.count_of.entry(session.owner()).or_default() += 1;
         self.table.insert(session, SessionEntry { active_ms: now_ms, last: None });
         self.expire_surplus();
     }
@@ -247,7 +256,9 @@ impl Sessions {
             self.table.after(&first).take_while(move |(id, _)| is_own(id))
         };
         let own = || from(SessionId::new(owner, 0)).chain(from(SessionId::shared(owner, 0)));
-        if own().count() >= self.limits.sessions_max.div_ceil(OWNER_SHARE)
+        let share = self.limits.sessions_max.div_ceil(OWNER_SHARE);
+        if self.count_of.get(&owner).is_some_and(|count| *count >= share)
+            && own().count() >= share
             && let Some((active_ms, session)) = own().map(|(id, entry)| (entry.active_ms, *id)).min()
         {
             self.remove(active_ms, session);
@@ -272,6 +283,7 @@ impl Sessions {
     fn remove(&mut self, active_ms: u64, session: SessionId) {
         self.by_age.remove(&(active_ms, session));
         let bytes = self.table.remove(&session).map_or(0, |entry| entry.reply_bytes());
+        self.count_of.entry(session.owner()).and_modify(|count| *count -= 1);
         self.count_reply(session, bytes, 0);
     }
 

@@ -13,7 +13,7 @@ use std::{
 use compact_str::CompactString;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, codec};
+use crate::{DecodeError, Footprint, codec, tree_bytes, visits::visit};
 
 /// Declares a persisted table.
 pub trait Table {
@@ -23,6 +23,11 @@ pub trait Table {
     type Value: Clone + fmt::Debug + Serialize + DeserializeOwned;
     /// It may take a good part of the memory, so [`Persisted::check`] keeps none of its rows.
     const IS_LARGE: bool = false;
+
+    /// What a value has allocated. The default suits one that is mostly bytes or text.
+    fn heap_bytes(value: &Self::Value) -> u64 {
+        if std::mem::needs_drop::<Self::Value>() { codec::record_bytes(value) as u64 } else { 0 }
+    }
 
     /// The share of a row in the state hash.
     fn digest(key: &Self::Key, value: &Self::Value) -> u64 {
@@ -57,6 +62,11 @@ pub trait TableKey: Clone + Ord + fmt::Debug + Serialize {
     const KIND: KeyKind;
     fn to_key(&self) -> Key;
     fn from_key(key: Key) -> Option<Self>;
+
+    /// What it has allocated.
+    fn owned_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// The changes of a table since the last [`Persisted::take_changes`].
@@ -107,6 +117,10 @@ pub struct Tracked<T: Table> {
     digest: u64,
     /// Keys of rows that changed or were removed since the last [`Persisted::take_changes`].
     changed: BTreeSet<T::Key>,
+    /// What all keys and values have allocated, except the value of `lent`.
+    owned_bytes: u64,
+    /// The row that [`Tracked::get_mut`] has returned last. It is counted again with the next change of the table.
+    lent: Option<T::Key>,
 }
 
 #[derive(Clone, Debug)]
@@ -118,11 +132,37 @@ struct Row<V> {
 
 impl<T: Table> Default for Tracked<T> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), digest: 0, changed: BTreeSet::new() }
+        Self { rows: BTreeMap::new(), digest: 0, changed: BTreeSet::new(), owned_bytes: 0, lent: None }
+    }
+}
+
+impl<T: Table> Footprint for Tracked<T> {
+    fn heap_bytes(&self) -> u64 {
+        let trees = tree_bytes::<(T::Key, Row<T::Value>)>(self.rows.len()) + tree_bytes::<T::Key>(self.changed.len());
+        trees + self.owned_bytes + self.lent_bytes()
     }
 }
 
 impl<T: Table> Tracked<T> {
+    fn lent_bytes(&self) -> u64 {
+        self.lent.as_ref().and_then(|key| self.get(key)).map_or(0, T::heap_bytes)
+    }
+
+    fn end_loan(&mut self) {
+        self.owned_bytes += self.lent_bytes();
+        self.lent = None;
+    }
+
+    /// Adds or replaces a row, and counts it.
+    fn put(&mut self, key: T::Key, row: Row<T::Value>) -> Option<Row<T::Value>> {
+        self.end_loan();
+        let key_bytes = key.owned_bytes();
+        self.owned_bytes += key_bytes + T::heap_bytes(&row.value);
+        let replaced = self.rows.insert(key, row)?;
+        self.owned_bytes -= key_bytes + T::heap_bytes(&replaced.value);
+        Some(replaced)
+    }
+
     pub fn len(&self) -> usize {
         self.rows.len()
     }
@@ -140,7 +180,7 @@ impl<T: Table> Tracked<T> {
 
     /// The rows, by key.
     pub fn iter(&self) -> impl Iterator<Item = (&T::Key, &T::Value)> {
-        self.rows.iter().map(|(key, row)| (key, &row.value))
+        self.rows.iter().inspect(visit).map(|(key, row)| (key, &row.value))
     }
 
     /// The rows with a greater key.
@@ -152,7 +192,7 @@ impl<T: Table> Tracked<T> {
         T::Key: Borrow<Q>,
     {
         let rows = self.rows.range::<Q, _>((Bound::Excluded(key), Bound::Unbounded));
-        rows.map(|(key, row)| (key, &row.value))
+        rows.inspect(visit).map(|(key, row)| (key, &row.value))
     }
 
     /// A row that is about to change.
@@ -164,21 +204,30 @@ impl<T: Table> Tracked<T> {
             self.digest = self.digest.wrapping_sub(digest);
             self.changed.extend(self.rows.get_key_value(key).map(|(key, _)| key.clone()));
         }
+        if std::mem::needs_drop::<T::Value>() {
+            self.end_loan();
+            let (key, row) = self.rows.get_key_value(key)?;
+            self.owned_bytes -= T::heap_bytes(&row.value);
+            self.lent = Some(key.clone());
+        }
         self.rows.get_mut(key).map(|row| &mut row.value)
     }
 
     pub fn insert(&mut self, key: T::Key, value: T::Value) {
-        self.changed.insert(key.clone());
-        if let Some(Row { digest: Some(digest), .. }) = self.rows.insert(key, Row { value, digest: None }) {
+        // The row gets the clone, which has no spare capacity.
+        if let Some(Row { digest: Some(digest), .. }) = self.put(key.clone(), Row { value, digest: None }) {
             self.digest = self.digest.wrapping_sub(digest);
         }
+        self.changed.insert(key);
     }
 
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<T::Value>
     where
         T::Key: Borrow<Q>,
     {
+        self.end_loan();
         let (key, Row { value, digest }) = self.rows.remove_entry(key)?;
+        self.owned_bytes -= key.owned_bytes() + T::heap_bytes(&value);
         if let Some(digest) = digest {
             self.digest = self.digest.wrapping_sub(digest);
             self.changed.insert(key);
@@ -224,7 +273,7 @@ impl<T: Table> Persisted for Tracked<T> {
         let value = codec::decode_record(record)?;
         let digest = T::digest(&key, &value);
         self.digest = self.digest.wrapping_add(digest);
-        self.rows.insert(key, Row { value, digest: Some(digest) });
+        self.put(key, Row { value, digest: Some(digest) });
         Ok(())
     }
 
@@ -251,6 +300,10 @@ impl TableKey for u64 {
 
 impl TableKey for CompactString {
     const KIND: KeyKind = KeyKind::Text;
+
+    fn owned_bytes(&self) -> u64 {
+        self.heap_bytes()
+    }
 
     fn to_key(&self) -> Key {
         Key::Text(self.clone())

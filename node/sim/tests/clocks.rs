@@ -30,7 +30,14 @@ impl Busy {
         let session = SessionId(cluster.committed().0 + 1);
         let jobs = vec![job(), NewJob { timeout_ms: Some(LASTS_MS), ..job() }, delayed()];
         let handlers = vec!["echo".into()];
-        let claim = Claim { worker: "w".into(), queues: Vec::new(), handlers, max_jobs: 1, lease_ms: LASTS_MS };
+        let claim = Claim {
+            worker: "w".into(),
+            queues: Vec::new(),
+            handlers,
+            max_jobs: 1,
+            lease_ms: LASTS_MS,
+            round_robin: false,
+        };
         let register = Register { worker: "w".into(), handlers: claim.handlers.clone(), ..Register::default() };
         let (short, long) = (Op::Claim(claim.clone()), Op::Claim(Claim { lease_ms: 60_000, ..claim }));
         for op in [Op::OpenSession, Op::Submit(Submit { jobs }), short, long, Op::Register(register)] {

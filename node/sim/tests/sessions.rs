@@ -71,7 +71,14 @@ impl Bench {
             Op::Submit(Submit { jobs: vec![NewJob { handler: "h".into(), payload: name.into(), ..NewJob::default() }] })
         } else {
             let (worker, handlers) = (format!("w{client}"), vec!["h".into()]);
-            Op::Claim(Claim { worker: worker.into(), queues: vec![], handlers, max_jobs: 1, lease_ms: 3_600_000 })
+            Op::Claim(Claim {
+                worker: worker.into(),
+                queues: vec![],
+                handlers,
+                max_jobs: 1,
+                lease_ms: 3_600_000,
+                round_robin: false,
+            })
         };
         let client = &mut self.clients[client];
         // A claim that got no job may get one when it arrives again. That is not a second answer.
@@ -199,7 +206,14 @@ fn repeat_calls(seeds: u64) {
 
 fn claim(handlers: &[&str]) -> Op {
     let handlers = handlers.iter().map(|&handler| handler.into()).collect();
-    Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers, max_jobs: 1, lease_ms: 3_600_000 })
+    Op::Claim(Claim {
+        worker: "w".into(),
+        queues: vec![],
+        handlers,
+        max_jobs: 1,
+        lease_ms: 3_600_000,
+        round_robin: false,
+    })
 }
 
 fn submit() -> Op {

@@ -21,7 +21,14 @@ fn cluster() -> (Cluster, NodeId) {
 
 fn claim(max_jobs: u32) -> Op {
     let handlers = vec!["echo".into()];
-    Op::Claim(Claim { worker: "w".into(), queues: Vec::new(), handlers, max_jobs, lease_ms: 10_000 })
+    Op::Claim(Claim {
+        worker: "w".into(),
+        queues: Vec::new(),
+        handlers,
+        max_jobs,
+        lease_ms: 10_000,
+        round_robin: false,
+    })
 }
 
 fn submit(cluster: &mut Cluster, leader: NodeId, jobs: usize) {
@@ -119,7 +126,8 @@ fn claims_with_many_long_names_are_split_into_several_entries() {
     handlers.push("echo".into());
     let mut queues: Vec<Name> = (1..NAMES_MAX).map(|n| name("q", n)).collect();
     queues.push("default".into());
-    let claim = Op::Claim(Claim { worker: name("w", 0), queues, handlers, max_jobs: 1, lease_ms: 10_000 });
+    let claim =
+        Op::Claim(Claim { worker: name("w", 0), queues, handlers, max_jobs: 1, lease_ms: 10_000, round_robin: false });
     claim.validate().unwrap();
     for _ in 0..300 {
         cluster.wait(leader, claim.clone(), None, LONG).unwrap();

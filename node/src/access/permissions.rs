@@ -30,6 +30,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Limits"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
         "/raftdeck.v1.BulkActions/Act" | "/raftdeck.v1.BulkActions/RetryDependents" => OPERATORS,
+        "/raftdeck.v1.Shares/ListShares" => READERS,
+        "/raftdeck.v1.Shares/SetShare" | "/raftdeck.v1.Shares/FreeShare" => ADMINS,
 
         "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => &Role::ALL,
         "/raftdeck.v1.Admin/Observe"

@@ -22,6 +22,7 @@ use raftdeck_shared::{
     wire::{
         DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, bulk_actions_server::BulkActionsServer,
         groups_server::GroupsServer, jobs_server::JobsServer, journal_server::JournalServer,
+        shares_server::SharesServer,
     },
 };
 use tokio::{net::TcpListener, sync::watch};
@@ -76,6 +77,7 @@ pub(crate) async fn serve(
             .add_service(reflection.clone())
             .add_service(jobs)
             .add_service(bulk.clone())
+            .add_service(SharesServer::new(jobs::SharesService(forwarder.clone())))
             .add_service(admin)
             .add_service(JournalServer::new(journal::JournalService(Arc::clone(first))))
             .add_service(AccessServer::new(users::AccessService(Arc::clone(first))))

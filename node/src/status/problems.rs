@@ -19,6 +19,7 @@ use raftdeck_diagnosis::{
 };
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::JobState;
+use raftdeck_machine::Service as _;
 use raftdeck_raft::{NodeId, RoleKind};
 use raftdeck_replica::{
     group::Replica,
@@ -195,11 +196,12 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         });
     }
     let used = replica.memory_use();
+    let holder = replica.machine().service().largest_holder();
     let group = if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
     sample.memory = Some(MemorySample {
         node: used.node.0,
         percent: used.bytes.saturating_mul(100) / used.limit.max(1),
-        description: group + &used.describe(context.book.name_of(used.node)),
+        description: group + &used.describe(context.book.name_of(used.node), holder.as_deref()),
     });
     sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
     sample

@@ -1,6 +1,6 @@
 //! Scrubbing finds each corrupt record, and only the same version from a peer repairs it.
 
-use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
+use raftdeck_jobs::{Cancel, Claim, Failure, Failures, JobId, LeaseToken, NewJob, Op, Submit};
 use raftdeck_keys::{Action, Put};
 use raftdeck_machine::LogFormat;
 use raftdeck_replica::{
@@ -115,5 +115,40 @@ fn a_pass_moves_the_long_payloads_of_an_old_format_to_rows_of_their_own() {
     let before = node.state_store.job(&node.state, JobId(2)).unwrap();
     assert_eq!((rows(), scrubbed(&node), rows()), (0, Vec::new(), 1));
     assert_eq!(node.state_store.job(&node.state, JobId(2)).unwrap(), before);
+    StateStore::check_all(&node.state).unwrap();
+}
+
+#[test]
+fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
+    let [(_a, mut node), (_b, mut peer)] = [0, 0].map(with_entries);
+    let job = JobId(1);
+    let error = "timeout ".repeat(50);
+    for node in [&mut node, &mut peer] {
+        apply(node, group::Op::Upgrade(LogFormat::NEWEST));
+        apply(node, Op::Submit(Submit { jobs: vec![NewJob { handler: "h".into(), ..NewJob::default() }] }));
+        let handlers = vec!["h".into()];
+        apply(
+            node,
+            Op::Claim(Claim {
+                worker: "w".into(),
+                queues: Vec::new(),
+                handlers,
+                max_jobs: 1,
+                lease_ms: 1000,
+                round_robin: false,
+            }),
+        );
+        let token = LeaseToken(node.machine.applied());
+        let failure = Failure { job, token, error: error.clone(), retry_after_ms: None, non_retryable: false };
+        apply(node, Op::Fail(Failures { failures: vec![failure] }));
+    }
+    flip(&node, ("live", "record", 1), 50);
+    for node in [&mut node, &mut peer] {
+        apply(node, Op::Cancel(Cancel { job }));
+    }
+    assert_eq!(scrubbed(&node), [Record::Job(job)]);
+    let copy = read_copy(&peer.state, &Record::Job(job)).unwrap();
+    assert_eq!(repair(&node.state, &Record::Job(job), copy.as_deref()).unwrap(), Verdict::Repaired);
+    assert_eq!(node.state_store.job(&node.state, job).unwrap().unwrap().end.error, Some(error));
     StateStore::check_all(&node.state).unwrap();
 }

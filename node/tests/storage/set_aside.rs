@@ -188,8 +188,14 @@ fn newer_data_replaces_the_older_with_its_write_ahead_log() {
 fn with_corrupt_jobs(is_compacted: bool) -> Home {
     let cancel = |job| Op::Cancel(Cancel { job: JobId(job) });
     let job = NewJob { handler: "echo".into(), payload: raftdeck_test_support::noise(600).into(), ..NewJob::default() };
-    let claim =
-        Claim { worker: "w".into(), queues: vec![], handlers: vec!["other".into()], max_jobs: 1, lease_ms: 60_000 };
+    let claim = Claim {
+        worker: "w".into(),
+        queues: vec![],
+        handlers: vec!["other".into()],
+        max_jobs: 1,
+        lease_ms: 60_000,
+        round_robin: false,
+    };
     let mut jobs = vec![job; 10];
     jobs[1].handler = "other".into();
     let commands = [Op::Submit(Submit { jobs }), Op::Claim(claim), cancel(3), cancel(4)]

@@ -53,6 +53,7 @@ mod pipelines;
 mod reads;
 mod routes;
 mod sessions;
+mod shares;
 mod token;
 
 pub use self::{

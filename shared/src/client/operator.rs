@@ -113,7 +113,7 @@ impl Client {
 
     /// Asks the leader. Each attempt has a connection of its own: on one that has just broken, a change could get lost
     /// and its outcome would be unknown; a new one is refused, and then nothing was done.
-    async fn ask<Req, Rep, Rpc, Fut>(
+    pub(super) async fn ask<Req, Rep, Rpc, Fut>(
         &self,
         within: Duration,
         repeat: Repeat,

@@ -87,6 +87,8 @@ const LAST_REGISTRATION_WITHIN: Duration = Duration::from_secs(1);
 pub struct Options {
     /// The queues that it takes jobs from; all if empty.
     pub queues: Vec<String>,
+    /// Whether it serves its queues in turn, so that a backlog in one does not delay the others.
+    pub round_robin: bool,
     /// Most jobs at a time.
     pub concurrency: u32,
     /// Labels that jobs may need, each with the number of such jobs that it runs at a time; 0 is no limit.
@@ -106,6 +108,7 @@ impl Default for Options {
         let (queues, labels, running) = Default::default();
         Options {
             queues,
+            round_robin: false,
             concurrency: 8,
             labels,
             lease_ms: 30_000,
@@ -368,6 +371,7 @@ impl Worker {
             // The lease counts from when the claim was sent, so a long wait would leave nothing of it.
             wait_ms: (CLAIM_WAIT_MAX.as_millis() as u64).min(self.options.lease_ms / 3),
             session: None,
+            round_robin: self.options.round_robin,
         }
     }
 

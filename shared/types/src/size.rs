@@ -24,3 +24,8 @@ pub fn parse(text: &str) -> Option<u64> {
     let bytes = (decimal(number.trim_end())? * *unit_bytes as f64).round();
     (bytes <= BYTES_MAX).then_some(bytes as u64)
 }
+
+/// Such as `12.5 kB` or `2048.0 MB`.
+pub fn format(bytes: u64) -> String {
+    if bytes < 1_000_000 { format!("{:.1} kB", bytes as f64 / 1e3) } else { format!("{:.1} MB", bytes as f64 / 1e6) }
+}

@@ -26,6 +26,7 @@ pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
         lease_ms: LEASE_MS,
         wait_ms,
         session: None,
+        round_robin: false,
     }
 }
 

@@ -211,6 +211,12 @@ async fn the_documented_fields_are_those_that_are_printed() {
     for line in [
         "user set a --role worker --queue q --json",
         "token create a --json",
+        "share set a --memory 1MB --json",
+        "share list --json",
+        "share set a --jobs 5 --json",
+        "submit echo --delay 1h --json",
+        "share list --json",
+        "share free a --json",
         "user list --json",
         "status --json",
         "pause q --json",

@@ -41,7 +41,7 @@ fn put(key: impl std::fmt::Display, bytes: usize) -> PutRequest {
 async fn submit_to(queue: &str, client: &Client, within: Duration) -> Result<Vec<u64>, ClientError> {
     let events = (0..100).map(|number| format!("{number:0128}")).collect();
     let job = NewJob { handler: "bench".into(), queue: queue.into(), events, ..NewJob::default() };
-    Ok(client.submit_bulk(vec![job; 50], within).await?.iter().map(|job| job.id).collect())
+    Ok(client.submit_bulk(vec![job; 27], within).await?.iter().map(|job| job.id).collect())
 }
 
 async fn submit(client: &Client, within: Duration) -> Result<Vec<u64>, ClientError> {
@@ -66,7 +66,12 @@ async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
     };
     assert_eq!(accepted.len(), 8, "{refusal}");
     assert!(matches!(refusal, ClientError::Refused { code: Code::ResourceExhausted, .. }), "{refusal:?}");
-    assert!(refusal.to_string().ends_with("the limit by the memory budget of n3 is 17.5 MB"), "{refusal}");
+    assert!(
+        refusal
+            .to_string()
+            .ends_with("the limit by the memory budget of n3 is 17.5 MB; keys and their history hold 10.0 MB"),
+        "{refusal}"
+    );
     assert_eq!(keys.put(put("more", 1)).await.unwrap_err().code(), Code::ResourceExhausted);
     cluster.until("status", "n3: jobs and keys take 18.").await;
     for id in &accepted[0] {

@@ -42,6 +42,7 @@ mod queries;
 mod routing;
 mod schedules;
 mod security;
+mod shares;
 mod stopping;
 mod tab;
 mod terminal;

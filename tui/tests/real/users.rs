@@ -23,11 +23,11 @@ pub(crate) fn add_user(cluster: &Cluster, name: &str, role: &str, queues: &[&str
     cluster.call(&["token", "create", name, "--json"]).json()["token"].as_str().unwrap().to_owned()
 }
 
-fn call(cluster: &Cluster, token: &str, line: &str) -> CallOutput {
+pub(crate) fn call(cluster: &Cluster, token: &str, line: &str) -> CallOutput {
     CallOutput::of(&cluster.command(&Vec::from_iter(line.split(' '))).env("RAFTDECK_TOKEN", token).output().unwrap())
 }
 
-fn connect(cluster: &Cluster, token: &str) -> Channel {
+pub(crate) fn connect(cluster: &Cluster, token: &str) -> Channel {
     let credentials = Credentials::with_token(&cluster.path("certs").join(AUTHORITIES), token).unwrap();
     credentials.channel(&cluster.file.nodes[0].api.to_string()).unwrap()
 }

@@ -52,6 +52,7 @@ impl Group {
             handlers: vec!["send".into()],
             max_jobs: 1,
             lease_ms: LEASE_MS,
+            round_robin: false,
         };
         let Reply::Claimed(mut jobs) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
         jobs.remove(0)

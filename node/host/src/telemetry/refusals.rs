@@ -28,7 +28,7 @@ impl RecentRefusals {
         match refused {
             Refused::Overloaded { .. } => self.overloaded(),
             Refused::Full(why) => self.limit_reached(why),
-            Refused::NoMemory(used) => self.add(out_of_memory(used.node.0)),
+            Refused::NoMemory(used, _) => self.add(out_of_memory(used.node.0)),
             Refused::OlderRelease(node) => {
                 self.add(
                     Kind::OlderRelease.problem(node.0, "requests are refused: it runs an older release, or is down"),

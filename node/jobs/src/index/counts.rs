@@ -3,9 +3,9 @@
 //! A queue is known from its first job on. Names may be used once, such as the id of an order, so a queue without live jobs is
 //! forgotten after some time, or when there are too many of them. Its finished jobs stay counted, in one sum.
 
-use std::{collections::BTreeSet, fmt};
+use std::fmt;
 
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Footprint as _, Set, Table, Tracked, footprint};
 use raftdeck_types::{JobState, Name};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
@@ -106,12 +106,20 @@ pub(crate) struct Counts {
     pub(crate) queues: Tracked<QueueTable>,
     pub(crate) idle: Tracked<IdleTable>,
     /// The idle queues by the time since when they are.
-    idle_by_age: BTreeSet<(u64, Name)>,
+    idle_by_age: Set<(u64, Name)>,
     /// The sum of all queues, also of those that were forgotten.
     pub(crate) total: QueueCounts,
 }
 
+footprint!(Counts { queues, idle, idle_by_age }, fixed { total });
+
 impl Counts {
+    /// The part of the memory that idle queues take.
+    pub(crate) fn idle_bytes(&self) -> u64 {
+        let rows = self.queues.heap_bytes() * self.idle.len() as u64 / self.known().max(self.idle.len()).max(1) as u64;
+        rows + self.idle.heap_bytes() + self.idle_by_age.heap_bytes()
+    }
+
     pub(crate) fn add(&mut self, job: &Job) {
         *self.of(&job.queue).get_mut(job.state) += 1;
         *self.total.get_mut(job.state) += 1;
@@ -244,6 +252,6 @@ mod tests {
         let restored = tables.restore().unwrap();
         assert!(restored.service().queues().eq(log.jobs().queues()));
         assert_eq!(restored.service().total_counts(), log.jobs().total_counts());
-        assert_eq!(restored.service().counts.idle_by_age, log.jobs().counts.idle_by_age);
+        assert!(restored.service().counts.idle_by_age.iter().eq(log.jobs().counts.idle_by_age.iter()));
     }
 }

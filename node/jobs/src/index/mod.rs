@@ -7,4 +7,5 @@ pub(crate) mod ordering;
 pub(crate) mod paused;
 pub(crate) mod ready;
 pub(crate) mod recent;
+pub(crate) mod rotations;
 pub(crate) mod sorted;

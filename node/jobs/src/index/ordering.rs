@@ -4,8 +4,9 @@
 //! that failed or was snoozed keeps its place while it waits for its next attempt, if its line runs one job at a time: otherwise, the jobs
 //! behind would overtake it.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::{collections::BTreeSet, ops::Bound};
 
+use raftdeck_machine::{Footprint, Map, footprint};
 use raftdeck_types::{JobId, JobState, Name, scoped};
 
 use crate::job::{HistoryKind, Job};
@@ -24,16 +25,30 @@ pub struct Line {
     pub failed: BTreeSet<JobId>,
 }
 
+footprint!(Line { open, waiting, running, failed });
+
 /// The lines by queue and key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines {
-    lines: BTreeMap<Name, Box<Line>>,
+    lines: Map<Name, Box<Line>>,
     /// Empty lines, to be used again. With many keys, most lines last for one job, and a new one costs four allocations.
-    #[allow(clippy::vec_box, reason = "the boxes are used again, too")]
-    spare: Vec<Box<Line>>,
+    pub(crate) spare: SpareLines,
     /// Available jobs that are not in the claim order, by queue.
-    hidden: BTreeMap<Name, u64>,
+    hidden: Map<Name, u64>,
     pub(crate) hidden_total: u64,
+}
+
+footprint!(Lines { lines, spare, hidden }, fixed { hidden_total });
+
+#[derive(Clone, Debug, Default)]
+#[allow(clippy::vec_box, reason = "the boxes are used again, too")]
+pub(crate) struct SpareLines(Vec<Box<Line>>);
+
+impl Footprint for SpareLines {
+    fn heap_bytes(&self) -> u64 {
+        // A line has kept the root of each set that it has used, which are usually two.
+        self.0.len() as u64 * (size_of::<Line>() as u64 + 2 * raftdeck_machine::tree_bytes::<JobId>(1))
+    }
 }
 
 impl Job {
@@ -64,13 +79,14 @@ impl Lines {
     /// Adds a job, and returns whether it enters the claim order at once. It does if it is available and alone in its line.
     /// [`Lines::refresh`] must follow: it opens other jobs, or closes this one again if a rate requires that.
     pub(crate) fn insert(&mut self, scope: Name, job: &Job) -> bool {
-        let line = self.lines.entry(scope).or_insert_with(|| self.spare.pop().unwrap_or_default());
+        let mut line = self.lines.or_insert_with(scope, || self.spare.0.pop().unwrap_or_default());
         if job.state == JobState::Available && line.is_empty() {
             return line.open.insert(job.id);
         }
         if let Some(jobs) = line.set_of(job) {
             jobs.insert(job.id);
         }
+        drop(line);
         if job.state == JobState::Available {
             self.hide(&job.queue, 0, 1);
         }
@@ -79,11 +95,12 @@ impl Lines {
 
     /// Removes a job. Returns whether it was in the claim order.
     pub(crate) fn remove(&mut self, scope: &Name, job: &Job) -> bool {
-        let Some(line) = self.lines.get_mut(scope) else { return false };
+        let Some(mut line) = self.lines.get_mut(scope) else { return false };
         if let Some(jobs) = line.set_of(job) {
             jobs.remove(&job.id);
         }
         let was_open = line.open.remove(&job.id);
+        drop(line);
         if job.state == JobState::Available && !was_open {
             self.hide(&job.queue, 1, 0);
         }
@@ -100,8 +117,8 @@ impl Lines {
         starts: u32,
         mut set_open: impl FnMut(JobId, bool),
     ) {
-        let Entry::Occupied(mut line) = self.lines.entry(scope.clone()) else { return };
-        let Line { open, waiting, running, failed } = &mut **line.get_mut();
+        let Some(mut line) = self.lines.get_mut(scope) else { return };
+        let Line { open, waiting, running, failed } = &mut **line;
         let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
         let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
         let hidden_before = waiting.len() as u64;
@@ -117,9 +134,11 @@ impl Lines {
             set_open(last, false);
         }
         let hidden = waiting.len() as u64;
-        if line.get().is_empty() {
-            self.spare.push(line.remove());
-            self.spare.truncate(SPARE_MAX);
+        let is_empty = line.is_empty();
+        drop(line);
+        if is_empty {
+            self.spare.0.extend(self.lines.remove(scope));
+            self.spare.0.truncate(SPARE_MAX);
         }
         self.hide(queue, hidden_before, hidden);
     }
@@ -139,11 +158,9 @@ impl Lines {
         self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
     }
 
-    /// The lines of a queue.
-    pub(crate) fn of_queue(&self, queue: &str) -> Vec<Name> {
-        let start = format!("{queue} ");
-        let lines = self.lines.range(Name::from(&start)..).map(|(scope, _)| scope);
-        lines.take_while(|scope| scope.starts_with(&start)).cloned().collect()
+    /// The names of the lines after this one.
+    pub(crate) fn after(&self, scope: &Name) -> impl Iterator<Item = &Name> {
+        self.lines.range::<Name, _>((Bound::Excluded(scope), Bound::Unbounded)).map(|(scope, _)| scope)
     }
 
     /// Available jobs of a queue that are not in the claim order.

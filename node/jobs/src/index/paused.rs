@@ -7,7 +7,7 @@
 //! Law: choosing jobs for a claim, asking whether there are any, and counting them all pass over the same queues, those that
 //! [`Jobs::is_open`](crate::state::Jobs) leaves out. Would they disagree, a long poll would be proposed again and again for a job that it never gets.
 
-use raftdeck_machine::{Table, Tracked, digest};
+use raftdeck_machine::{Map, Table, Tracked, digest, footprint};
 use raftdeck_types::Name;
 
 #[derive(Clone, Debug)]
@@ -27,9 +27,19 @@ impl Table for PausedTable {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Paused {
     pub(crate) queues: Tracked<PausedTable>,
+    /// The jobs of each that could start if it were not paused.
+    held: Map<Name, u64>,
+    pub(crate) held_total: u64,
 }
 
+footprint!(Paused { queues, held }, fixed { held_total });
+
 impl Paused {
+    pub(crate) fn set_held(&mut self, queue: &Name, jobs: u64) {
+        let before = if jobs == 0 { self.held.remove(queue) } else { self.held.insert(queue.clone(), jobs) };
+        self.held_total = self.held_total + jobs - before.unwrap_or(0);
+    }
+
     pub(crate) fn has(&self, queue: &str) -> bool {
         self.queues.get(queue).is_some()
     }
@@ -43,6 +53,7 @@ impl Paused {
             self.queues.insert(queue.clone(), ());
         } else {
             self.queues.remove(queue);
+            self.set_held(queue, 0);
         }
         true
     }

@@ -3,12 +3,11 @@
 //! Within a queue, the order is priority (0 first), then turn (`fairness.rs`), then the time since which a job may run, then
 //! its id. The first jobs of different queues are compared in the same way, without their turns.
 //!
-//! Jobs wait in lanes, one for each handler, set of labels and queue. A claim looks at the heads of its lanes only: its cost
-//! depends on the lanes it names and the jobs it gets, not on the jobs that wait. The lanes of a queue that is paused or has
-//! reached a limit are kept up to date, but claims skip them.
+//! Jobs wait in lanes, one for each handler, set of labels and queue. Each route keeps the heads of its lanes in order, so the
+//! cost of a claim depends on the names in it and on the jobs that it gets. The lanes of a queue that is paused or has reached a
+//! limit are kept up to date, but are in no such order.
 
-use std::collections::BTreeMap;
-
+use raftdeck_machine::{Map, Set, footprint};
 use raftdeck_types::{JobId, Name};
 
 use super::sorted::Sorted;
@@ -26,18 +25,60 @@ pub(crate) struct Place {
 
 pub(crate) type Lane = Sorted<Place>;
 
+footprint!(flat: Place);
+
+impl Place {
+    /// The place among the first jobs of other queues.
+    pub(crate) fn across_queues(self) -> Place {
+        Place { turn: 0, ..self }
+    }
+}
+
+/// The lanes of one [`route`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    /// By queue. No lane is empty.
+    pub(crate) lanes: Map<Name, Lane>,
+    /// The open queues, by name and by their first jobs.
+    pub(crate) open: Set<Name>,
+    pub(crate) heads: Map<Place, Name>,
+}
+
+footprint!(Route { lanes, open, heads });
+
+impl Route {
+    /// Records that the job which a queue offers first has changed.
+    fn move_head(&mut self, queue: &Name, old: Option<Place>, new: Option<Place>) {
+        if old == new {
+            return;
+        }
+        match old {
+            Some(old) => _ = self.heads.remove(&old.across_queues()),
+            None => _ = self.open.insert(queue.clone()),
+        }
+        match new {
+            Some(new) => _ = self.heads.insert(new.across_queues(), queue.clone()),
+            None => _ = self.open.remove(queue),
+        }
+    }
+}
+
 /// The available jobs, in claim order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ready {
-    /// The lanes by [`route`], then by queue, because a claim always names handlers, but need not name queues. No lane is
-    /// empty.
-    pub(crate) lanes: BTreeMap<Name, BTreeMap<Name, Lane>>,
+    /// By [`route`] first, because a claim always names handlers, but need not name queues. No route is empty.
+    pub(crate) routes: Map<Name, Route>,
+    /// The queue and the route of each lane.
+    by_queue: Set<(Name, Name)>,
+    /// The queues that give no job now.
+    closed: Set<Name>,
 }
+
+footprint!(Ready { routes, by_queue, closed });
 
 impl Ready {
     pub(crate) fn insert(&mut self, job: &Job) {
-        let queues = self.lanes.entry(route(job)).or_default();
-        queues.entry(job.queue.clone()).or_default().insert(place(job));
+        self.edit(&route(job), &job.queue, |lane| lane.insert(place(job)));
     }
 
     /// Adds one or more jobs without options.
@@ -47,33 +88,75 @@ impl Ready {
         priority: u8,
         jobs: impl Iterator<Item = (u64, JobId)>,
     ) {
-        let lane = self.lanes.entry(handler.clone()).or_default().entry(queue.clone()).or_default();
-        jobs.for_each(|(run_at_ms, id)| lane.insert(Place { priority, turn: 0, run_at_ms, id }));
+        self.edit(handler, queue, |lane| {
+            jobs.for_each(|(run_at_ms, id)| lane.insert(Place { priority, turn: 0, run_at_ms, id }));
+        });
     }
 
     pub(crate) fn remove(&mut self, job: &Job) {
-        let route = route(job);
-        let Some(queues) = self.lanes.get_mut(&route) else { return };
-        let Some(lane) = queues.get_mut(&job.queue) else { return };
-        lane.remove(place(job));
-        if lane.is_empty() {
-            queues.remove(&job.queue);
+        self.edit(&route(job), &job.queue, |lane| lane.remove(place(job)));
+    }
+
+    fn edit(&mut self, name: &Name, queue: &Name, edit: impl FnOnce(&mut Lane)) {
+        let mut route = self.routes.or_default(name.clone());
+        let mut lane = route.lanes.or_default(queue.clone());
+        let old_head = lane.first();
+        edit(&mut lane);
+        let new_head = lane.first();
+        drop(lane);
+
+        if !self.closed.contains(queue) {
+            route.move_head(queue, old_head, new_head);
         }
-        if queues.is_empty() {
-            self.lanes.remove(&route);
+        if new_head.is_none() {
+            route.lanes.remove(queue);
+            self.by_queue.remove(&(queue.clone(), name.clone()));
+        } else if old_head.is_none() {
+            self.by_queue.insert((queue.clone(), name.clone()));
+        }
+        if route.lanes.is_empty() {
+            drop(route);
+            self.routes.remove(name);
         }
     }
 
-    /// Each [`route`] with its lanes, by queue.
-    pub(crate) fn routes(&self) -> impl Iterator<Item = (&str, &BTreeMap<Name, Lane>)> {
-        self.lanes.iter().map(|(route, lanes)| (route.as_str(), lanes))
+    /// Records whether a queue gives jobs.
+    pub(crate) fn set_open(&mut self, queue: &Name, is_open: bool) {
+        let has_changed = if is_open { self.closed.remove(queue) } else { self.closed.insert(queue.clone()) };
+        if !has_changed {
+            return;
+        }
+        for name in Vec::from_iter(self.routes_of_queue(queue).cloned()) {
+            let mut route = self.routes.get_mut(&name).expect("each lane is in its route");
+            let head = route.lanes.get(queue).and_then(Lane::first);
+            if is_open {
+                route.move_head(queue, None, head);
+            } else {
+                route.move_head(queue, head, None);
+            }
+        }
+    }
+
+    pub(crate) fn lane(&self, route: &str, queue: &str) -> Option<&Lane> {
+        self.routes.get(route)?.lanes.get(queue)
+    }
+
+    pub(crate) fn routes_of_queue(&self, queue: &str) -> impl Iterator<Item = &Name> {
+        let lanes = self.by_queue.range((Name::from(queue), Name::default())..);
+        lanes.take_while(move |(own, _)| own == queue).map(|(_, route)| route)
+    }
+
+    /// A route, and those that need further labels. They follow each other, because a space sorts before every character of a name.
+    pub(crate) fn routes_from(&self, start: &Name) -> impl Iterator<Item = &Name> {
+        let continues = |rest: &str| rest.is_empty() || rest.starts_with(' ');
+        let names = self.routes.range::<Name, _>(start..).map(|(name, _)| name);
+        names.take_while(move |name| name.strip_prefix(start.as_str()).is_some_and(continues))
     }
 
     /// The handler of each lane of a queue, with the time since which its oldest job could run.
     pub(crate) fn oldest(&self, queue: &str) -> impl Iterator<Item = (&str, u64)> {
-        self.lanes
-            .iter()
-            .filter_map(move |(route, queues)| Some((route.split(' ').next()?, oldest_ms(queues.get(queue)?)?)))
+        self.routes_of_queue(queue)
+            .filter_map(move |route| Some((route.split(' ').next()?, oldest_ms(self.lane(route, queue)?)?)))
     }
 }
 

@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raftdeck_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges, decode_record, encode_record};
+use raftdeck_machine::{
+    DecodeError, Footprint, Key, KeyKind, Persisted, Schema, TableChanges, decode_record, encode_record,
+};
 use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +50,13 @@ pub(crate) struct Recents {
     by_job: BTreeMap<JobId, u64>,
     /// How many of the latest have not been handed out to be written.
     unwritten: usize,
+}
+
+impl Footprint for Recents {
+    fn heap_bytes(&self) -> u64 {
+        let Self { rows, by_job, unwritten: _ } = self;
+        (rows.len().next_power_of_two() * size_of::<Recent>()) as u64 + by_job.heap_bytes()
+    }
 }
 
 impl Recents {

@@ -4,6 +4,8 @@
 
 use std::collections::VecDeque;
 
+use raftdeck_machine::Footprint;
+
 /// Most values in a run: an insertion in its middle moves half of them.
 const RUN_MAX: usize = 256;
 
@@ -25,13 +27,16 @@ impl<T> Default for Sorted<T> {
     }
 }
 
+impl<T> Footprint for Sorted<T> {
+    fn heap_bytes(&self) -> u64 {
+        let places = if (1..RUN_MAX).contains(&self.len) { self.len.next_power_of_two() } else { self.len };
+        (self.runs.len() * size_of::<VecDeque<T>>() + places * size_of::<T>()) as u64
+    }
+}
+
 impl<T: Ord + Copy> Sorted<T> {
     pub(crate) fn len(&self) -> usize {
         self.len
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len == 0
     }
 
     pub(crate) fn iter(&self) -> Iter<'_, T> {
@@ -64,6 +69,8 @@ impl<T: Ord + Copy> Sorted<T> {
     pub(crate) fn insert(&mut self, value: T) {
         let (mut number, Err(mut place)) = self.find(value) else { return };
         if self.runs.is_empty() {
+            // With a queue for each customer, most sets have one value.
+            self.runs.reserve_exact(1);
             self.runs.push_back(VecDeque::new());
         } else if self.runs[number].len() == RUN_MAX {
             let kept = if place == RUN_MAX { RUN_MAX } else { RUN_MAX / 2 };
@@ -78,7 +85,7 @@ impl<T: Ord + Copy> Sorted<T> {
         if run.len() == run.capacity() {
             // Only a run that is being appended to will be full soon.
             let more = if place == run.len() { run.len() } else { run.len() / 8 };
-            run.reserve_exact(more.max(4).min(RUN_MAX - run.len()));
+            run.reserve_exact(more.max(1).min(RUN_MAX - run.len()));
         }
         run.insert(place, value);
         self.len += 1;

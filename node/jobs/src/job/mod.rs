@@ -3,8 +3,10 @@
 pub(crate) mod backoff;
 pub(crate) mod end;
 pub(crate) mod event;
+mod footprint;
 mod matching;
 pub(crate) mod new_job;
+pub(crate) mod notes;
 pub(crate) mod options;
 mod transition;
 pub(crate) mod unique;
@@ -303,8 +305,17 @@ impl Job {
         Ok(job)
     }
 
-    /// A hash of the whole record; the payload enters by its own digest.
+    /// A hash of the whole record; the payload enters by its own digest. For long texts, see `notes`.
     pub fn digest(&self) -> u64 {
+        if self.notes().is_none() {
+            return self.digest_of_fields();
+        }
+        let mut bare = self.clone();
+        bare.leave_notes();
+        bare.digest_of_fields()
+    }
+
+    fn digest_of_fields(&self) -> u64 {
         // Taken apart without `..`: a new field that is forgotten here does not compile.
         let Self {
             id,

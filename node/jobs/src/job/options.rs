@@ -10,7 +10,7 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::unique::Unique;
+use super::{notes::Notes, unique::Unique};
 use crate::{
     choice::choice,
     limits::{DELAY_MS_MAX, KEY_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPTIONS_MAX, WEIGHT_MAX},
@@ -76,6 +76,10 @@ pub enum JobOption {
     UnknownHandler,
     /// Set by the leader: whoever submitted the job may not read this parent, so the job does not get its result.
     WithoutResult(JobId),
+    /// Only in a record: the user to whom the job is charged, see `state/ledger.rs`.
+    Owner(Name),
+    /// Only in a record: its texts may leave memory.
+    Notes(Notes),
 }
 
 choice! {
@@ -157,6 +161,14 @@ impl JobOption {
 
     pub(crate) fn weight_bytes(&self) -> usize {
         match self {
+            Self::Progress(progress) => progress.bytes(),
+            _ => 16 + self.name().map_or(0, Name::len),
+        }
+    }
+
+    /// The name that it holds.
+    pub(crate) fn name(&self) -> Option<&Name> {
+        match self {
             Self::Unique(Unique { key: name, .. })
             | Self::Event(name)
             | Self::Key(name)
@@ -165,15 +177,17 @@ impl JobOption {
             | Self::AfterBatch { batch: name, .. }
             | Self::BatchEnded { batch: name, .. }
             | Self::Scheduled { schedule: name, .. }
-            | Self::Fence { lock: name, .. } => 16 + name.len(),
+            | Self::Fence { lock: name, .. }
+            | Self::Owner(name) => Some(name),
             Self::After { .. }
             | Self::Parent { .. }
             | Self::Expires { .. }
             | Self::Weight { .. }
             | Self::Suspended
             | Self::WithoutResult(_)
-            | Self::UnknownHandler => 16,
-            Self::Progress(progress) => progress.bytes(),
+            | Self::UnknownHandler
+            | Self::Notes(_)
+            | Self::Progress(_) => None,
         }
     }
 }
@@ -211,12 +225,15 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         | JobOption::BatchEnded { .. }
         | JobOption::Scheduled { .. }
         | JobOption::WithoutResult(_)
+        | JobOption::Owner(_)
+        | JobOption::Notes(_)
         | JobOption::UnknownHandler => Ok(()),
     })
 }
 
 impl JobOptions {
-    pub(crate) fn new(options: Vec<JobOption>) -> Self {
+    pub(crate) fn new(mut options: Vec<JobOption>) -> Self {
+        options.shrink_to_fit();
         Self((!options.is_empty()).then(|| Box::new(options)))
     }
 
@@ -286,7 +303,10 @@ impl JobOptions {
         let options = self.0.get_or_insert_default();
         match options.iter_mut().find(|option| discriminant(&**option) == discriminant(&new)) {
             Some(option) => *option = new,
-            None => options.push(new),
+            None => {
+                options.reserve_exact(1);
+                options.push(new);
+            }
         }
     }
 
@@ -297,9 +317,22 @@ impl JobOptions {
         });
     }
 
-    /// The memory that the options take, roughly.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.iter().map(|option| (size_of::<JobOption>() + option.weight_bytes()) as u64).sum()
+    pub fn owner(&self) -> Option<&Name> {
+        self.iter().find_map(|option| if let JobOption::Owner(user) = option { Some(user) } else { None })
+    }
+
+    /// Whether the job has no option but its owner.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.iter().all(|option| matches!(option, JobOption::Owner(_)))
+    }
+
+    pub(super) fn log_mut(&mut self) -> &mut [String] {
+        for option in self.0.iter_mut().flat_map(|options| options.iter_mut()) {
+            if let JobOption::Progress(progress) = option {
+                return &mut progress.log;
+            }
+        }
+        &mut []
     }
 
     /// Reads the last field of a record. Records of releases without options end before it.

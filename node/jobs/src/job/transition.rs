@@ -122,6 +122,7 @@ impl Job {
                 self.state = other.state;
             }
         }
+        self.count_dropped_lines(self.log().len());
         // Labels, expiry and progress belong to the work. The job keeps its key, its batch and what it waits for.
         self.options.remove(|option| {
             matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
@@ -171,7 +172,7 @@ impl Job {
         self.lease = None;
         self.cancel_requested = false;
         self.end.result = result.clone();
-        self.end.error = None;
+        self.set_error(None);
         self.end.settled =
             Some(Settlement { token, outcome: Outcome::Ack, digest: ack_digest(result), state: self.state });
         self.note(at, HistoryKind::Completed, "");
@@ -180,7 +181,7 @@ impl Job {
     /// running -> retryable | discarded | cancelled
     pub(crate) fn fail(&mut self, failure: &Failure, at: At) {
         self.note(at, HistoryKind::Failed, &failure.error);
-        self.end.error = Some(failure.error.clone());
+        self.set_error(Some(failure.error.clone()));
         self.end_attempt(failure.retry_after_ms, failure.non_retryable, at);
         let (token, digest) = (failure.token, failure.digest());
         self.end.settled = Some(Settlement { token, outcome: Outcome::Fail, digest, state: self.state });
@@ -265,7 +266,7 @@ impl Job {
     pub(crate) fn come_due(&mut self, at: At) {
         if self.has_expired(at.now_ms) {
             self.state = JobState::Discarded;
-            self.end.error = Some("expired before it started".into());
+            self.set_error(Some("expired before it started".into()));
             self.note(at, HistoryKind::Discarded, DiscardReason::Expired.as_str());
         } else if self.state == JobState::Running {
             self.lose_lease(at);
@@ -293,7 +294,7 @@ impl Job {
             }
         };
         self.note(at, what, &error);
-        self.end.error = Some(error);
+        self.set_error(Some(error));
         self.end_attempt(None, false, at);
     }
 

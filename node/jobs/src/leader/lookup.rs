@@ -20,7 +20,7 @@ use crate::{
 pub struct Lookup {
     id: JobId,
     record: Option<Arc<Job>>,
-    /// Whether the state database may have the record, or has its payload.
+    /// Whether the state database may have the record, or has its payload or its texts.
     is_stored: bool,
     /// Whether only its state and its result are wanted.
     is_parent: bool,
@@ -39,7 +39,9 @@ impl Jobs {
         let (record, was_made) = (self.job(id).map(shown), self.was_made(id));
         Lookup {
             id,
-            is_stored: record.as_ref().map_or(was_made && !self.withdrawn().contains(&id), |job| job.absent_bytes > 0),
+            is_stored: record
+                .as_ref()
+                .map_or(was_made && !self.withdrawn().contains(&id), |job| job.absent_bytes > 0 || job.lacks_notes()),
             record,
             is_parent: false,
             deleted: self.deleted.clone(),
@@ -58,6 +60,15 @@ impl Jobs {
     }
 }
 
+/// A job in memory with what only its stored record has. `None` if that record is newer, and no longer has it.
+fn completed(own: &Job, stored: &Job) -> Option<Job> {
+    if own.lacks_notes() && stored.event_count() > own.event_count() {
+        return None;
+    }
+    let own = if own.absent_bytes > 0 { own.with_payload_of(stored)? } else { own.clone() };
+    Some(own.with_notes_of(stored))
+}
+
 impl Lookup {
     /// Takes the record from the state database, if it is needed.
     pub fn complete<E>(&mut self, read: impl FnOnce(JobId) -> Result<Option<Job>, E>) -> Result<(), E> {
@@ -66,10 +77,9 @@ impl Lookup {
                 Some(job) if self.is_parent => {
                     (self.remembered, self.result) = (Some(job.state), Some(job.end.result.clone()));
                 }
-                // A record with another payload is newer.
                 Some(job) => {
                     self.record =
-                        Some(Arc::new(self.record.as_ref().and_then(|own| own.with_payload_of(&job)).unwrap_or(job)));
+                        Some(Arc::new(self.record.as_ref().and_then(|own| completed(own, &job)).unwrap_or(job)));
                 }
                 None => self.record = None,
             }

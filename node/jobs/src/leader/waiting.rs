@@ -16,6 +16,7 @@ use raftdeck_machine::{Waitlist, digest};
 use raftdeck_types::Name;
 
 use crate::{
+    index::ready::{Lane, Route},
     job::new_job::NewJob,
     ops::{Claim, Op},
     state::Jobs,
@@ -78,6 +79,24 @@ fn remove<K: Ord>(index: &mut Index<K>, key: &K, number: u64) {
 }
 
 impl WaitingClaims {
+    /// The routes that may have jobs for these claims. They are found from the side that has fewer names.
+    fn routes<'a>(&self, jobs: &'a Jobs) -> Vec<&'a str> {
+        if jobs.ready.routes.len() <= self.by_handler.len() + self.by_queue.len() {
+            return jobs.ready.routes.iter().map(|(route, _)| route.as_str()).collect();
+        }
+        let of_handlers = self.by_handler.keys().flat_map(|handler| jobs.ready.routes_from(handler));
+        let most = self.by_handler.len() + self.claims.len();
+        let mut of_handlers = Vec::from_iter(of_handlers.take(most + 1));
+        if of_handlers.len() > most {
+            // There are more sets of labels than claims.
+            let claims = self.claims.values().filter(|(claim, _)| claim.queues.is_empty());
+            of_handlers =
+                claims.flat_map(|(claim, _)| jobs.routes_of_handlers(claim)).map(|(route, _)| route).collect();
+        }
+        let of_queues = self.by_queue.keys().flat_map(|queue| jobs.ready.routes_of_queue(queue));
+        BTreeSet::from_iter(of_queues.chain(of_handlers)).into_iter().map(Name::as_str).collect()
+    }
+
     /// The claims for a handler in a queue, the oldest first.
     fn of(&self, handler: &str, queue: &str) -> impl Iterator<Item = u64> + use<'_> {
         let fits = |numbers: &&BTreeSet<u64>| numbers.first().is_some_and(|n| names(&self.claims[n].0, handler, queue));
@@ -119,7 +138,8 @@ pub(crate) fn choose<'a>(
     let in_flight: Vec<_> = in_flight.map(|claim| (claim, u64::from(claim.max_jobs))).collect();
     let left = unclaimed(jobs, in_flight.iter().map(|(claim, _)| *claim)) + new.values().sum::<u64>();
     let mut choice = Choice { jobs, waiting, in_flight, left, chosen: BTreeSet::new() };
-    for (route, lanes) in jobs.ready.routes() {
+    for route in waiting.routes(jobs) {
+        let Some(Route { lanes, open, .. }) = jobs.ready.routes.get(route) else { continue };
         if choice.is_complete() {
             break;
         }
@@ -131,7 +151,9 @@ pub(crate) fn choose<'a>(
         // Claims for any queue take from lane after lane, until none of them is left.
         let mut rest = Bound::Unbounded;
         if waiting.by_handler.contains_key(handler_of(route)) {
-            let Some((last, _)) = lanes.iter().find(|(queue, lane)| !offer(queue, lane.len())) else { continue };
+            let Some(last) = open.iter().find(|queue| !offer(queue, lanes.get(*queue).map_or(0, Lane::len))) else {
+                continue;
+            };
             rest = Bound::Excluded(last);
         }
         // The other lanes matter only if a claim names their queue.
@@ -231,7 +253,14 @@ mod tests {
 
     fn claim(worker: &str, queues: &[&str], handler: &str, max_jobs: u32) -> Claim {
         let queues = queues.iter().map(|queue| Name::from(*queue)).collect();
-        Claim { worker: worker.into(), queues, handlers: vec![handler.into()], max_jobs, lease_ms: 30_000 }
+        Claim {
+            worker: worker.into(),
+            queues,
+            handlers: vec![handler.into()],
+            max_jobs,
+            lease_ms: 30_000,
+            round_robin: false,
+        }
     }
 
     /// The numbers of the chosen claims, and their shares.

@@ -174,6 +174,7 @@ mod tests {
             handlers,
             max_jobs: 1,
             lease_ms: 5_000,
+            round_robin: false,
         }));
         for _attempt in 0..2 {
             assert_eq!(log.apply(by_state.clone()), Reply::BulkStepped(Ok(1)));

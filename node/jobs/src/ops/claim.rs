@@ -3,10 +3,10 @@
 //! A claim is the one operation that may wait: a worker that finds no job waits at the leader, up to the time it named
 //! (`waiting.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::{Admission, At, digest};
 use raftdeck_types::{
     JobId, LeaseToken, Name, Progress, queue_name,
     validation::{Invalid, at_least_one, at_most, between, lease, name},
@@ -37,6 +37,9 @@ pub struct Claim {
     pub max_jobs: u32,
     /// The lease of each job lasts this long, and longer with heartbeats.
     pub lease_ms: u64,
+    /// Take from the queues in turn. In the log, [`Op::ClaimInTurn`](super::Op::ClaimInTurn) stands for this field.
+    #[serde(skip)]
+    pub round_robin: bool,
 }
 
 /// A job as its worker gets it.
@@ -112,6 +115,10 @@ impl JobOp for Claim {
 }
 
 impl Claim {
+    pub(crate) fn into_logged(self) -> super::Op {
+        if self.round_robin { super::Op::ClaimInTurn(self) } else { super::Op::Claim(self) }
+    }
+
     pub(crate) fn takes_any_handler(&self) -> bool {
         self.handlers == [ANY_HANDLER]
     }
@@ -130,8 +137,15 @@ impl Jobs {
     /// Leases jobs in order, until there are enough or they are large enough for one reply.
     fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
         let (mut claimed, mut bytes) = (Vec::new(), 0);
+        let rotation = claim.round_robin.then(|| self.rotation_of(claim));
         loop {
-            let (ids, fills_label) = self.choose(claim, claim.max_jobs as usize - claimed.len());
+            let room = claim.max_jobs as usize - claimed.len();
+            let (ids, fills_label) = match rotation {
+                Some(rotation) => {
+                    self.choose(claim, self.offer(claim).in_turn(&self.rotations.last(rotation)).take(room))
+                }
+                None => self.choose(claim, self.offer(claim).by_urgency().take(room)),
+            };
             for id in ids {
                 let job = self.live.of(id);
                 if job.has_expired(at.now_ms) {
@@ -151,7 +165,11 @@ impl Jobs {
                 if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
                     return claimed;
                 }
-                claimed.push(self.lease(id, claim, at));
+                let leased = self.lease(id, claim, at);
+                if let Some(rotation) = rotation {
+                    self.rotations.served(rotation, &leased.queue);
+                }
+                claimed.push(leased);
             }
             if !fills_label {
                 return claimed;
@@ -159,11 +177,17 @@ impl Jobs {
         }
     }
 
+    fn rotation_of(&self, claim: &Claim) -> u64 {
+        let labels =
+            self.workers.table.get(&claim.worker).map(|worker| &worker.labels).filter(|labels| !labels.is_empty());
+        digest(&(BTreeSet::from_iter(&claim.queues), BTreeSet::from_iter(&claim.handlers), labels))
+    }
+
     /// The next jobs of a claim. The list ends early, and the flag is true, with a job that fills the capacity of a label: from
     /// then on, the claim has other lanes.
-    fn choose(&self, claim: &Claim, most: usize) -> (Vec<JobId>, bool) {
+    fn choose(&self, claim: &Claim, order: impl Iterator<Item = JobId>) -> (Vec<JobId>, bool) {
         let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
-        for id in self.in_claim_order(claim).take(most) {
+        for id in order {
             chosen.push(id);
             for label in self.live.of(id).options.needs() {
                 let free = free.entry(label.clone()).or_insert_with(|| self.workers.free(&claim.worker, label));
@@ -191,7 +215,7 @@ impl Jobs {
     /// The next jobs like this one whose payloads are absent, with the sizes of those. Looks at `most` jobs.
     pub fn next_absent(&self, like: &ClaimedJob, most: usize) -> impl Iterator<Item = (JobId, usize)> {
         let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
-        let lane = self.ready.lanes.get(&route).and_then(|lanes| lanes.get(&like.queue));
+        let lane = self.ready.lane(&route, &like.queue);
         let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(most).map(|place| self.live.of(place.id));
         jobs.filter(|job| job.absent_bytes > 0).map(|job| (job.id, job.payload_bytes()))
     }

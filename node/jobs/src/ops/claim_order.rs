@@ -1,8 +1,9 @@
-//! Merges the lanes of available jobs that a claim may take into one order.
+//! Merges the lanes of available jobs that a claim may take into one order. A queue is looked at only when its turn may have come.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     iter::Peekable,
+    ops::Bound::{Excluded, Unbounded},
 };
 
 use raftdeck_types::{JobId, Name};
@@ -10,7 +11,7 @@ use raftdeck_types::{JobId, Name};
 use super::claim::Claim;
 use crate::{
     index::{
-        ready::{Lane, Place},
+        ready::{Lane, Place, Route},
         sorted,
     },
     state::Jobs,
@@ -19,41 +20,118 @@ use crate::{
 impl Jobs {
     /// Whether a claim would get a job.
     pub fn claimable(&self, claim: &Claim) -> bool {
-        self.lanes_of(claim).next().is_some()
+        let offer = self.offer(claim);
+        if claim.queues.is_empty() {
+            offer.routes.iter().any(|route| !route.open.is_empty())
+        } else {
+            claim.queues.iter().any(|queue| self.is_open(queue) && offer.lanes(queue).next().is_some())
+        }
     }
 
-    /// The jobs that a claim may take, the most urgent first, and no more of each queue than its limits allow.
-    pub(crate) fn in_claim_order<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = JobId> {
-        let mut by_queue: BTreeMap<&Name, Cursor<'a>> = BTreeMap::new();
-        for (queue, lane) in self.lanes_of(claim) {
-            let room = self.limited.room(queue).unwrap_or(u64::MAX);
-            by_queue.entry(queue).or_insert(Cursor { lanes: Vec::new(), room }).lanes.push(lane.iter().peekable());
+    pub(super) fn offer<'a>(&'a self, claim: &'a Claim) -> Offer<'a> {
+        let routes = if !claim.takes_any_handler() {
+            self.routes_of_handlers(claim).into_iter().map(|(_, route)| route).collect()
+        } else {
+            let names = BTreeSet::from_iter(claim.queues.iter().flat_map(|queue| self.ready.routes_of_queue(queue)));
+            let runnable =
+                names.into_iter().filter(|name| self.workers.can_run(&claim.worker, name.split(' ').skip(1)));
+            runnable.filter_map(|name| self.ready.routes.get(name)).collect()
+        };
+        Offer { jobs: self, queues: &claim.queues, routes }
+    }
+
+    /// Extends each handler by the free labels of the worker, so the routes for other labels are never looked at.
+    pub(crate) fn routes_of_handlers(&self, claim: &Claim) -> Vec<(&Name, &Route)> {
+        if !self.workers.can_run(&claim.worker, std::iter::empty()) {
+            return Vec::new();
         }
-        let mut heads: BTreeMap<Place, Cursor<'a>> = by_queue.into_values().filter_map(Cursor::advance).collect();
+        let labels = self.workers.table.get(&claim.worker).into_iter().flat_map(|worker| worker.labels.keys());
+        let labels = Vec::from_iter(labels.filter(|label| self.workers.free(&claim.worker, label) > 0));
+        let is_used = |start: &Name| self.ready.routes_from(start).next().is_some();
+        let mut starts = Vec::from_iter(distinct(&claim.handlers).filter(|handler| is_used(handler)).cloned());
+        let mut routes = Vec::new();
+        while let Some(start) = starts.pop() {
+            routes.extend(self.ready.routes.get_key_value(&start));
+            starts.extend(labels.iter().map(|label| start.clone() + " " + label).filter(is_used));
+        }
+        routes
+    }
+}
+
+/// The jobs that a claim may take: no more of each queue than its limits allow.
+pub(super) struct Offer<'a> {
+    jobs: &'a Jobs,
+    /// Empty for all.
+    queues: &'a [Name],
+    routes: Vec<&'a Route>,
+}
+
+impl<'a> Offer<'a> {
+    /// The most urgent job first.
+    pub(super) fn by_urgency(&self) -> impl Iterator<Item = JobId> {
+        let mut opened: BTreeMap<Place, Cursor<'a>> =
+            distinct(self.queues).filter_map(|queue| self.open(queue)).collect();
+        let mut unopened = self.heads().peekable();
+        let mut seen = BTreeSet::new();
         std::iter::from_fn(move || {
-            let (place, queue) = heads.pop_first()?;
-            heads.extend(queue.advance());
+            // The first job of a queue is the head of one of its lanes. So it is not more urgent than the first of those.
+            while let Some((_, queue)) =
+                unopened.next_if(|(head, _)| opened.first_key_value().is_none_or(|(best, _)| head < best))
+            {
+                if seen.insert(queue) {
+                    opened.extend(self.open(queue));
+                }
+            }
+            let (place, cursor) = opened.pop_first()?;
+            opened.extend(cursor.advance());
             Some(place.id)
         })
     }
 
-    /// The lanes that a claim may take from, each with its queue. Both what it gets and whether it would get anything follow
-    /// from them.
-    fn lanes_of<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = (&'a Name, &'a Lane)> {
-        let has_labels = self.workers.table.get(&claim.worker).is_some_and(|worker| !worker.labels.is_empty());
-        let routes = distinct(&claim.handlers).flat_map(move |handler| {
-            // A space sorts before every character of a name, so the routes of a handler follow each other. The one
-            // without labels is the first.
-            let routes = self.ready.lanes.range::<Name, _>(handler..).take(if has_labels { usize::MAX } else { 1 });
-            routes.take_while(move |(route, _)| route.split(' ').next() == Some(handler))
-        });
-        let routes = routes.chain(claim.takes_any_handler().then_some(&self.ready.lanes).into_iter().flatten());
-        let routes = routes.filter(|(route, _)| self.workers.can_run(&claim.worker, route.split(' ').skip(1)));
-        let lanes = routes.flat_map(|(_, by_queue)| {
-            let all = claim.queues.is_empty().then_some(by_queue).into_iter().flatten();
-            all.chain(distinct(&claim.queues).filter_map(|queue| by_queue.get_key_value(queue)))
-        });
-        lanes.filter(|(queue, _)| self.is_open(queue))
+    /// One job of each queue in turn, by name, beginning after the queue `last`.
+    pub(super) fn in_turn(&self, last: &'a Name) -> impl Iterator<Item = JobId> {
+        let from =
+            move |start: &Name| std::iter::successors(self.queue_after(start), move |queue| self.queue_after(queue));
+        let queues = from(last).chain(from(&Name::default()).take_while(move |queue| *queue <= last));
+        let mut first_round = queues.filter_map(|queue| self.open(queue)).fuse();
+        let mut later_rounds = VecDeque::new();
+        std::iter::from_fn(move || {
+            let (place, cursor) = first_round.next().or_else(|| later_rounds.pop_front())?;
+            later_rounds.extend(cursor.advance());
+            Some(place.id)
+        })
+    }
+
+    fn queue_after(&self, name: &Name) -> Option<&'a Name> {
+        if self.queues.is_empty() {
+            self.routes.iter().filter_map(|route| route.open.range((Excluded(name), Unbounded)).next()).min()
+        } else {
+            self.queues.iter().filter(|queue| *queue > name).min()
+        }
+    }
+
+    /// The heads of all lanes in order, each with its queue. None if the claim names its queues.
+    fn heads(&self) -> impl Iterator<Item = (Place, &'a Name)> {
+        let routes = self.routes.iter().filter(|_| self.queues.is_empty());
+        let mut routes = Vec::from_iter(routes.map(|route| route.heads.iter().peekable()));
+        std::iter::from_fn(move || {
+            let firsts = routes.iter_mut().filter_map(|heads| Some((*heads.peek()?.0, heads)));
+            let (place, heads) = firsts.min_by_key(|(place, _)| *place)?;
+            Some((place, heads.next()?.1))
+        })
+    }
+
+    fn lanes(&self, queue: &Name) -> impl Iterator<Item = &'a Lane> {
+        self.routes.iter().filter_map(move |route| route.lanes.get(queue))
+    }
+
+    /// Takes the first job of a queue.
+    fn open(&self, queue: &Name) -> Option<(Place, Cursor<'a>)> {
+        if !self.jobs.is_open(queue) {
+            return None;
+        }
+        let lanes = self.lanes(queue).map(|lane| lane.iter().peekable()).collect();
+        Cursor { lanes, room: self.jobs.limited.room(queue).unwrap_or(u64::MAX) }.advance()
     }
 }
 
@@ -71,7 +149,7 @@ impl Cursor<'_> {
         let heads = self.lanes.iter_mut().filter_map(|lane| Some((**lane.peek()?, lane)));
         let (place, lane) = heads.min_by_key(|(place, _)| *place)?;
         lane.next();
-        Some((Place { turn: 0, ..place }, self))
+        Some((place.across_queues(), self))
     }
 }
 

@@ -13,8 +13,10 @@ mod delete;
 mod deliver;
 mod event;
 mod fail;
+mod free;
 mod heartbeat;
 mod job_op;
+mod owned;
 mod owner;
 mod pause;
 mod purge;
@@ -28,6 +30,7 @@ mod resume;
 mod retry;
 mod set_limits;
 mod set_schedule;
+mod set_share;
 mod submit;
 pub(crate) mod submit_checked;
 mod submit_with;
@@ -36,8 +39,9 @@ mod trim;
 
 pub use self::{
     ack::*, bulk_step::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*,
-    fail::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*, requeue::*,
-    resume::*, retry::*, set_limits::*, set_schedule::*, submit::*, submit_checked::*, submit_with::*, trim::*,
+    fail::*, free::*, heartbeat::*, owned::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*,
+    report::*, requeue::*, resume::*, retry::*, set_limits::*, set_schedule::*, set_share::*, submit::*,
+    submit_checked::*, submit_with::*, trim::*,
 };
 
 use std::fmt;
@@ -105,6 +109,11 @@ pub enum Op {
     /// For a schedule that has [`Extras`](crate::schedule::Extras).
     SetScheduleWith(#[serde(with = "set_schedule::with_extras")] SetSchedule),
     BulkStep(BulkStep),
+    /// A claim with [`Claim::round_robin`]. Like the next one, [`Op::for_log`] makes it.
+    ClaimInTurn(Claim),
+    Owned(Owned),
+    SetShare(SetShare),
+    Free(Free),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -160,6 +169,8 @@ pub enum Reply {
     QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
     Delivered,
     BulkStepped(Result<u64, OutdatedSelection>),
+    ShareSet(Result<(), TooManyShares>),
+    Freed(Freed),
 }
 
 impl Reply {
@@ -188,11 +199,13 @@ impl Reply {
             Self::JobChanged(outcome) => refusal(outcome),
             Self::Reported(outcome) => refusal(outcome),
             Self::BulkStepped(outcome) => refusal(outcome),
+            Self::ShareSet(outcome) => refusal(outcome),
             Self::Worker(outcome) => refusal(outcome),
             Self::SessionRefused(refusal) => Some(refusal.to_string()),
             Self::Claimed(_)
             | Self::Ticked { .. }
             | Self::SessionOpened { .. }
+            | Self::Freed(_)
             | Self::Reserved
             | Self::Delivered
             | Self::Purged { .. }
@@ -207,7 +220,10 @@ macro_rules! for_request {
     ($op:expr, $request:ident => $do:expr) => {
         match $op {
             Op::Submit($request) => $do,
-            Op::Claim($request) => $do,
+            Op::Claim($request) | Op::ClaimInTurn($request) => $do,
+            Op::Owned($request) => $do,
+            Op::SetShare($request) => $do,
+            Op::Free($request) => $do,
             Op::Heartbeat($request) => $do,
             Op::Ack($request) => $do,
             Op::Fail($request) => $do,
@@ -252,11 +268,11 @@ impl Op {
 
     /// What the leader does with it before it is in the log. `in_flight` are the claims that are not applied yet.
     pub(crate) fn admit<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
-        match self {
+        match self.unowned() {
             Op::Submit(submit) => submit.admit(jobs),
             Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => submit.admit(jobs),
             Op::Relay(relay) => relay.admit(jobs),
-            Op::Claim(claim) => claim.admit(jobs, in_flight.filter_map(Op::as_claim)),
+            Op::Claim(claim) | Op::ClaimInTurn(claim) => claim.admit(jobs, in_flight.filter_map(Op::as_claim)),
             Op::Requeue(_) | Op::Resume(_) => Requeue::admit(jobs),
             _ => Admission::Propose,
         }
@@ -276,7 +292,7 @@ impl Op {
             Deliver(_) | Delivered(_) => 3,
             SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) | Resume(_) | DeliverResults(_)
             | SetScheduleWith(_) => 4,
-            BulkStep(_) => 5,
+            BulkStep(_) | ClaimInTurn(_) | Owned(_) | SetShare(_) | Free(_) => 5,
         }
     }
 
@@ -291,8 +307,8 @@ impl Op {
         strict.map(|(job, _)| job.handler.as_str())
     }
 
-    fn jobs_with_options(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> {
-        let (plain, with_options, scheduled) = match self {
+    pub(crate) fn jobs_with_options(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> {
+        let (plain, with_options, scheduled) = match self.unowned() {
             Op::Submit(submit) => (&submit.jobs[..], &[][..], None),
             Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => {
                 (&[][..], &submit.jobs[..], None)
@@ -306,13 +322,19 @@ impl Op {
     }
 
     pub(crate) fn as_claim(&self) -> Option<&Claim> {
-        if let Op::Claim(claim) = self { Some(claim) } else { None }
+        if let Op::Claim(claim) | Op::ClaimInTurn(claim) = self { Some(claim) } else { None }
     }
 
     pub(crate) fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match self {
             Op::Submit(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::Claim(request) => Reply::Claimed(request.apply(jobs, at, events)),
+            Op::ClaimInTurn(request) => {
+                Reply::Claimed(Claim { round_robin: true, ..request.clone() }.apply(jobs, at, events))
+            }
+            Op::Owned(request) => request.apply(jobs, at, events),
+            Op::SetShare(request) => Reply::ShareSet(request.apply(jobs, at, events)),
+            Op::Free(request) => Reply::Freed(request.apply(jobs, at, events)),
             Op::Heartbeat(request) if request.is_quiet(jobs) => Reply::QuietHeartbeats(request.apply(jobs, at, events)),
             Op::Heartbeat(request) => Reply::Heartbeats(request.apply(jobs, at, events)),
             Op::Ack(request) => Reply::Acked(request.apply(jobs, at, events)),
@@ -395,6 +417,8 @@ impl Operation for Op {
         match self {
             Self::Requeue(requeue) | Self::Resume(Resume { requeue, .. }) => digest(&Self::Retry(requeue.request())),
             Self::SubmitChecked(checked) => digest(&Self::SubmitWith(checked.submit.clone())),
+            Self::Owned(owned) => owned.op.request_digest(),
+            Self::ClaimInTurn(claim) => digest(&Self::Claim(claim.clone())),
             op => digest(op),
         }
     }
@@ -410,10 +434,11 @@ impl Operation for Op {
             | Self::SubmitChecked(_)
             | Self::SetSchedule(_)
             | Self::SetScheduleWith(_)
+            | Self::Owned(_)
             | Self::Resume(_)
             | Self::Requeue(_) => 100,
             // The rest is for the results of the jobs that run already.
-            Self::Claim(_) => 50,
+            Self::Claim(_) | Self::ClaimInTurn(_) => 50,
             _ => 0,
         }
     }
@@ -424,8 +449,13 @@ impl Operation for Op {
         !matches!(
             (earlier, self),
             (
-                Self::Fail(_) | Self::Release(_) | Self::Snooze(_) | Self::ChangeJob(_) | Self::BulkStep(_),
-                Self::Claim(_)
+                Self::Fail(_)
+                    | Self::Release(_)
+                    | Self::Snooze(_)
+                    | Self::ChangeJob(_)
+                    | Self::BulkStep(_)
+                    | Self::Free(_),
+                Self::Claim(_) | Self::ClaimInTurn(_)
             )
         )
     }

@@ -15,7 +15,7 @@ use crate::{
     limits::{HANDLER_TTL_MS, HANDLERS_MAX, LABELS_MAX, NAMES_MAX, WORKERS_MAX},
     state::{
         Jobs,
-        workers::{HandlerTable, Worker},
+        workers::{HandlerTable, Worker, list_bytes},
     },
 };
 
@@ -71,8 +71,16 @@ impl JobOp for Register {
         let seen_ms = jobs.skipped.to_steady(at.now_ms);
         add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms)?;
         let Register { worker, handlers, labels, stopping } = self.clone();
-        jobs.workers.insert(worker, Worker { handlers, labels, quiet, stopping, seen_ms });
+        jobs.workers.insert(worker, Worker { handlers, labels, quiet, stopping, seen_ms }, &mut jobs.ledger);
         Ok(quiet)
+    }
+}
+
+impl Register {
+    /// Whether it needs more memory than the registration that it replaces.
+    pub(crate) fn grows(&self, jobs: &Jobs) -> bool {
+        let before = jobs.workers.table.get(&self.worker).map(|before| list_bytes(&before.handlers, &before.labels));
+        Some(list_bytes(&self.handlers, &self.labels)) > before
     }
 }
 

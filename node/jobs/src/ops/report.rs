@@ -62,7 +62,10 @@ impl JobOp for Report {
         if steps > STEPS_MAX || bytes > STEP_BYTES_MAX {
             return Err(ReportRefusal::TooLarge { steps, bytes });
         }
-        jobs.change(self.lease.job, at, |job| job.options.set(JobOption::Progress(Box::new(progress))));
+        jobs.change(self.lease.job, at, |job| {
+            job.count_dropped_lines(job.log().len() + self.progress.log.len() - progress.log.len());
+            job.options.set(JobOption::Progress(Box::new(progress)));
+        });
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use super::{Op, job_op::JobOp};
 use crate::{
     job::{event::JobEvent, options::JobOption},
     schedule::Schedule,
-    state::Jobs,
+    state::{Jobs, ledger::Holding},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +108,7 @@ impl Jobs {
         };
         if changed {
             self.schedules.set(name, (**schedule).clone(), at.now_ms);
+            self.ledger.charge_caller(Holding::Schedules, name, request.weight_bytes() + 3 * schedule.zone.rules.len());
         }
         self.schedule_outcome(name, changed, 0)
     }

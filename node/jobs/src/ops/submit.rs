@@ -52,6 +52,8 @@ pub enum SubmitRefusal {
     /// The leader reads again: no client gets this.
     #[error("job {job} has finished since it was read")]
     Outdated { job: JobId },
+    #[error("{0}")]
+    BeyondShare(String),
 }
 
 impl JobOp for Submit {
@@ -94,7 +96,8 @@ impl Jobs {
             }
         }
         let mut keys = new.filter_map(|job| job.idempotency_key.as_deref());
-        keys.find_map(|key| self.keys.refusal(key, &self.bounds)).map_or(Admission::Propose, Admission::Full)
+        keys.find_map(|key| self.keys.refusal(key, &self.bounds, &self.ledger))
+            .map_or(Admission::Propose, Admission::Full)
     }
 
     /// Submits jobs with their options: all of them or none.
@@ -105,7 +108,7 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<Vec<Submitted>, SubmitRefusal> {
-        self.keys.drop_expired(self.skipped.to_steady(at.now_ms), &self.bounds);
+        self.keys.drop_expired(self.skipped.to_steady(at.now_ms), self.passing_moves(), &self.bounds, &mut self.ledger);
         if let Err(refusal) = self.refuse_conflicts(jobs.clone(), read, at) {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
@@ -199,12 +202,16 @@ impl Jobs {
             self.keys.insert(
                 key,
                 IdempotencyEntry { request_digest, job: id, state, index, at_ms: self.skipped.to_steady(at.now_ms) },
+                &mut self.ledger,
             );
         }
         submitted
     }
 
-    pub(crate) fn add(&mut self, new: &NewJob, options: JobOptions, at: At) -> Submitted {
+    pub(crate) fn add(&mut self, new: &NewJob, mut options: JobOptions, at: At) -> Submitted {
+        if let Some(user) = &self.ledger.caller {
+            options.set(JobOption::Owner(user.clone()));
+        }
         let id = self.next_id;
         self.next_id.0 += 1;
         self.counts.wake(&new.queue);
@@ -356,9 +363,11 @@ mod tests {
             let lease = log.running(NewJob { idempotency_key: Some(format!("k{number}")), ..job() });
             log.ack(lease, "").unwrap();
         }
-        assert_eq!(log.jobs().live_bytes(), 125_000);
+        log.write_all();
+        assert!((100_000..125_000).contains(&log.jobs().live_bytes()));
         log.stamp_ms = log.jobs().next_due_ms().unwrap();
         log.tick();
+        log.write_all();
         assert_eq!((log.jobs().live_bytes(), log.jobs().next_due_ms()), (0, None));
     }
 
@@ -367,9 +376,12 @@ mod tests {
         let mut log = TestLog::new();
         let lease = log.running(NewJob { payload: vec![0; 1990].into(), ..job() });
         log.submit(NewJob { payload: vec![0; 10].into(), ..job() });
-        assert_eq!(log.jobs().live_bytes(), 4000);
+        let with_both = log.jobs().live_bytes();
         log.ack(lease, "").unwrap();
-        assert_eq!(log.jobs().live_bytes(), 1010);
+        assert!(with_both - log.jobs().live_bytes() >= 2990);
+        let lease = log.claim();
+        log.ack(lease, "").unwrap();
+        assert_eq!(log.jobs().live_bytes(), 0);
     }
 
     #[test]

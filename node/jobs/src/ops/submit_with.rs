@@ -193,7 +193,7 @@ impl Jobs {
     ) -> Submitted {
         let unique =
             options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
-        self.uniques.drop_ended(at.now_ms, self.bounds.tick_moves_max);
+        self.uniques.drop_ended(at.now_ms, self.passing_moves(), &mut self.ledger);
         if let Some(unique) = unique
             && let Some(holder) = self.holder(&new.queue, unique, at.now_ms)
         {
@@ -211,7 +211,7 @@ impl Jobs {
         let submitted = self.add(new, JobOptions::new(kept.collect()), at);
         self.begin_to_wait(submitted.id);
         if let Some(unique) = unique {
-            self.uniques.keep(&new.queue, unique, submitted, at.now_ms);
+            self.uniques.keep(&new.queue, unique, submitted, at.now_ms, &mut self.ledger);
         }
         submitted
     }

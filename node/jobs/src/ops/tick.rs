@@ -1,7 +1,7 @@
 //! Tick: time passed. Due jobs become available, leases that were not extended expire, as do idempotency keys, and schedules
 //! submit their jobs.
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature};
 use raftdeck_types::JobId;
 
 use super::job_op::JobOp;
@@ -22,17 +22,21 @@ impl JobOp for Tick {
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         let steady_ms = jobs.skipped.to_steady(at.now_ms);
-        jobs.keys.drop_expired(steady_ms, &jobs.bounds);
-        jobs.workers.drop_silent(steady_ms);
-        let moved = jobs.tick(at);
+        jobs.keys.drop_expired(steady_ms, jobs.moves_left(0), &jobs.bounds, &mut jobs.ledger);
+        if jobs.format.has(Feature::FairSteps) {
+            jobs.uniques.drop_ended(at.now_ms, jobs.moves_left(0), &mut jobs.ledger);
+            jobs.continue_sweeps();
+        }
+        jobs.workers.drop_silent(steady_ms, &mut jobs.ledger);
+        let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_in_turn(at) } else { jobs.tick(at) };
         if moved > 0 {
             events.push(JobEvent::TimePassed { moved });
         }
         let mut submitted = Vec::new();
         let moved = moved + jobs.fire_all(moved, at, &mut submitted);
         events.extend(JobSpan::of(submitted).map(|jobs| JobEvent::Submitted { jobs }));
-        let moved = moved + jobs.spread_signals(jobs.bounds.tick_moves_max - moved, at, events);
-        moved + jobs.reopen(jobs.bounds.tick_moves_max - moved, at.now_ms)
+        let moved = moved + jobs.spread_signals(jobs.moves_left(moved), at, events);
+        moved + jobs.reopen(jobs.moves_left(moved), at.now_ms)
     }
 }
 
@@ -50,9 +54,28 @@ impl Jobs {
         moved
     }
 
+    /// As [`Jobs::tick`], but the queues take turns, so that a burst in one delays no other.
+    fn tick_in_turn(&mut self, at: At) -> u32 {
+        let mut moved = 0;
+        loop {
+            let room = (self.moves_left(0) - moved) as usize;
+            let round = Vec::from_iter(self.due.round(self.skipped, at.now_ms).take(room));
+            if round.is_empty() {
+                return moved;
+            }
+            for id in round {
+                if !self.tick_has_room() {
+                    return moved;
+                }
+                self.change_in_tick(id, at, |job| job.come_due(at));
+                moved += 1;
+            }
+        }
+    }
+
     /// Handles the times of schedules that have come, as many as one tick may after `moved` other changes.
     fn fire_all(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
-        (moved..self.bounds.tick_moves_max).take_while(|_| self.fire_due(at, submitted)).count() as u32
+        (0..self.moves_left(moved)).take_while(|_| self.fire_due(at, submitted)).count() as u32
     }
 }
 

@@ -15,10 +15,8 @@ mod extras;
 mod timing;
 mod zone;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use jiff::tz::TimeZone;
-use raftdeck_machine::{Table, Tracked, digest};
+use raftdeck_machine::{Footprint, Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
     JobId, Name,
     validation::{Invalid, at_most},
@@ -173,18 +171,33 @@ pub(crate) struct Schedules {
     pub(crate) states: Tracked<StateTable>,
     pub(crate) fires: Tracked<FireTable>,
     /// By their next times.
-    pub(crate) due: BTreeSet<(u64, Name)>,
+    pub(crate) due: Set<(u64, Name)>,
     /// The rules of their time zones, ready for use.
-    zones: BTreeMap<Name, TimeZone>,
-    /// The memory that they take, roughly.
-    pub(crate) bytes: u64,
+    zones: Map<Name, LoadedZone>,
+}
+
+footprint!(Schedules { table, states, fires, due, zones });
+
+#[derive(Clone, Debug)]
+struct LoadedZone {
+    zone: TimeZone,
+    rule_bytes: u64,
+}
+
+impl LoadedZone {
+    fn of(schedule: &Schedule) -> LoadedZone {
+        LoadedZone { zone: schedule.zone.load(), rule_bytes: schedule.zone.rules.len() as u64 }
+    }
+}
+
+impl Footprint for LoadedZone {
+    /// A parsed transition has its civil times too.
+    fn heap_bytes(&self) -> u64 {
+        3 * self.rule_bytes
+    }
 }
 
 impl Schedule {
-    fn bytes(&self) -> u64 {
-        self.job.payload.len() as u64 + crate::limits::JOB_BYTES
-    }
-
     pub(crate) fn validate(&self) -> Result<(), Invalid> {
         self.zone.validate()?;
         self.job.validate()?;
@@ -232,8 +245,9 @@ impl ScheduleState {
 impl Schedules {
     /// Completes tables that have been loaded.
     pub(crate) fn restore(&mut self) {
-        self.bytes = self.table.iter().map(|(_, schedule)| schedule.0.bytes()).sum();
-        self.zones = self.table.iter().map(|(name, schedule)| (name.clone(), schedule.0.zone.load())).collect();
+        for (name, schedule) in self.table.iter() {
+            self.zones.insert(name.clone(), LoadedZone::of(&schedule.0));
+        }
         self.due = self.states.iter().filter_map(|(name, state)| Some((state.next_ms?, name.clone()))).collect();
     }
 
@@ -251,8 +265,7 @@ impl Schedules {
 
     /// Adds a schedule, or replaces one. Its history stays.
     pub(crate) fn set(&mut self, name: &Name, schedule: Schedule, now_ms: u64) {
-        self.zones.insert(name.clone(), schedule.zone.load());
-        self.bytes = self.bytes + schedule.bytes() - self.get(name).map_or(0, Schedule::bytes);
+        self.zones.insert(name.clone(), LoadedZone::of(&schedule));
         self.table.insert(name.clone(), Stored(schedule));
         if self.states.get(name).is_none() {
             self.states.insert(name.clone(), ScheduleState::new());
@@ -269,7 +282,7 @@ impl Schedules {
 
     pub(crate) fn remove(&mut self, name: &Name) {
         self.set_next(name, None);
-        self.bytes -= self.table.remove(name).map_or(0, |schedule| schedule.0.bytes());
+        self.table.remove(name);
         self.states.remove(name);
         self.zones.remove(name);
         let fires: Vec<Name> = self.fires_of(name).map(|(key, _)| key.clone()).collect();
@@ -298,7 +311,7 @@ impl Schedules {
     }
 
     pub(crate) fn next_after(&self, name: &Name, after_ms: u64) -> Option<u64> {
-        self.get(name)?.next_ms(self.zones.get(name)?, after_ms)
+        self.get(name)?.next_ms(&self.zones.get(name)?.zone, after_ms)
     }
 
     /// Sets the first time after a moment as the next one.

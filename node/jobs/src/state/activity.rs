@@ -2,8 +2,9 @@
 //!
 //! Like the statistics that hold them, they are no part of the state. Followers keep them too, so they outlast a failover.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use raftdeck_machine::{Map, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 
 use crate::{
@@ -48,6 +49,8 @@ pub struct ScheduleFailures {
     pub last_job: JobId,
 }
 
+footprint!(flat: ScheduleFailures);
+
 /// How the last attempts have ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outcomes {
@@ -79,21 +82,23 @@ impl Outcomes {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overall {
     /// When each worker last started a job.
-    pub(super) starts_ms: BTreeMap<Name, u64>,
+    pub(super) starts_ms: Map<Name, u64>,
     /// The last failed job of each [`Activity`], until an operator cancels or deletes it.
     pub(super) failed_jobs: BTreeSet<JobId>,
-    pub(super) schedules: BTreeMap<Name, ScheduleFailures>,
+    pub(super) schedules: Map<Name, ScheduleFailures>,
 }
+
+footprint!(Overall { starts_ms, failed_jobs, schedules });
 
 impl Overall {
     pub(super) fn started(&mut self, worker: &Name, now_ms: u64) {
-        if let Some(at_ms) = self.starts_ms.get_mut(worker) {
+        if let Some(mut at_ms) = self.starts_ms.get_mut(worker) {
             *at_ms = now_ms;
             return;
         }
         // Names may be used only once. The workers that are alive enter again with their next job.
         if self.starts_ms.len() >= 2 * WORKERS_MAX {
-            self.starts_ms.clear();
+            self.starts_ms = Map::default();
         }
         self.starts_ms.insert(worker.clone(), now_ms);
     }
@@ -104,10 +109,11 @@ impl Overall {
             JobState::Completed => _ = self.schedules.remove(name),
             JobState::Retryable | JobState::Discarded => {
                 let first = ScheduleFailures { first_ms: now_ms, attempts: 0, has_discarded: false, last_job: job.id };
-                let failures = self.schedules.entry(name.clone()).or_insert(first);
+                let mut failures = self.schedules.or_insert_with(name.clone(), || first);
                 failures.attempts += 1;
                 failures.has_discarded |= job.state == JobState::Discarded;
                 failures.last_job = job.id;
+                drop(failures);
                 if self.schedules.len() > SCHEDULES_MAX {
                     self.schedules.pop_first();
                 }

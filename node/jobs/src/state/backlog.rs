@@ -8,7 +8,7 @@ use super::Jobs;
 use crate::{
     index::{
         ordering::Line,
-        ready::{Lane, oldest_ms},
+        ready::{Lane, Route, oldest_ms},
     },
     job::Job,
 };
@@ -50,15 +50,19 @@ impl<'a> Backlog<'a> {
 
 impl Jobs {
     pub fn backlog<'a>(&self, lane: &'a LaneId) -> Option<Backlog<'a>> {
-        Backlog::of(&lane.route, &lane.queue, self.ready.lanes.get(&lane.route)?.get(&lane.queue)?)
+        Backlog::of(&lane.route, &lane.queue, self.ready.lane(&lane.route, &lane.queue)?)
     }
 
     /// The backlogs of the lanes after this one. There may be millions.
     pub fn backlogs_after<'a>(&'a self, after: &'a LaneId) -> impl Iterator<Item = Backlog<'a>> {
-        self.ready.lanes.range::<Name, _>((Included(&after.route), Unbounded)).flat_map(move |(route, lanes)| {
-            let start = if *route == after.route { Excluded(&after.queue) } else { Unbounded };
-            lanes.range::<Name, _>((start, Unbounded)).filter_map(move |(queue, lane)| Backlog::of(route, queue, lane))
-        })
+        self.ready.routes.range::<Name, _>((Included(&after.route), Unbounded)).flat_map(
+            move |(route, Route { lanes, .. })| {
+                let start = if *route == after.route { Excluded(&after.queue) } else { Unbounded };
+                lanes
+                    .range::<Name, _>((start, Unbounded))
+                    .filter_map(move |(queue, lane)| Backlog::of(route, queue, lane))
+            },
+        )
     }
 
     /// The running and retryable jobs with a greater id.

@@ -4,9 +4,7 @@
 //! cannot get stuck: a client submits the jobs, and then the one that waits for them. A running job may add more jobs to its
 //! batch. A batch has failed if one of its jobs was cancelled or discarded, and has not been retried since.
 
-use std::collections::BTreeSet;
-
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Footprint as _, Set, Table, Tracked, footprint};
 use raftdeck_types::{JobState, Name, scoped};
 use serde::{Deserialize, Serialize};
 
@@ -55,8 +53,10 @@ impl Table for BatchTable {
 pub(crate) struct Batches {
     pub(crate) table: Tracked<BatchTable>,
     /// The batches without live jobs, in the order in which they finished.
-    finished: BTreeSet<(u64, Name)>,
+    finished: Set<(u64, Name)>,
 }
+
+footprint!(Batches { table, finished });
 
 impl Job {
     pub(crate) fn scoped_batch(&self) -> Option<Name> {
@@ -65,6 +65,12 @@ impl Job {
 }
 
 impl Batches {
+    /// The part of the memory that finished batches take.
+    pub(crate) fn finished_bytes(&self) -> u64 {
+        self.table.heap_bytes() * self.finished.len() as u64 / self.table.len().max(1) as u64
+            + self.finished.heap_bytes()
+    }
+
     /// Completes a table that has been loaded.
     pub(crate) fn restore(&mut self) {
         let finished = self.table.iter().filter(|(_, batch)| batch.live == 0);

@@ -1,15 +1,18 @@
 //! A page of cold jobs with all that the indexes need of them, so that a start does not read their records.
 //!
 //! A block only repeats what the records say. It covers *all* live jobs with the ids of its page, and storage deletes it when one of these ids
-//! is written again. A page gets none if one of its jobs has options or has run.
+//! is written again. A page gets none if one of its jobs has options other than its owner, or has run.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use raftdeck_machine::{DecodeError, decode, encode};
 use raftdeck_types::{JobId, JobState, Name};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use super::page::{PLACES, Page};
+use super::{
+    ledger::FREE_EVENTS,
+    page::{PLACES, Page},
+};
 use crate::job::Job;
 
 /// See the head of this file.
@@ -26,6 +29,13 @@ pub(crate) struct Summary {
     pub(crate) digest: u64,
     pub(super) payload_bytes: u64,
     pub(crate) kinds: Vec<Kind>,
+    /// The owners of the kinds that have one, by their places. A block of release 0.3.0 ends before this field.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "read_owners")]
+    pub(crate) owners: BTreeMap<usize, Name>,
+}
+
+fn read_owners<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<usize, Name>, D::Error> {
+    Ok(BTreeMap::deserialize(deserializer).unwrap_or_default())
 }
 
 /// Jobs that share their indexes.
@@ -42,20 +52,26 @@ pub(crate) struct Kind {
 impl Summary {
     /// Leaves out a job that is in further indexes.
     pub(super) fn add(&mut self, job: &Job, digest: u64) {
-        if !job.options.is_empty() || !matches!(job.state, JobState::Available | JobState::Scheduled) {
+        // The ledger charges the jobs of a block as new ones.
+        let is_plain = job.options.is_empty() || job.options.is_plain() && job.history.len() <= FREE_EVENTS;
+        if !is_plain || !matches!(job.state, JobState::Available | JobState::Scheduled) {
             return;
         }
         self.digest = self.digest.wrapping_add(digest);
         self.payload_bytes += job.payload_bytes() as u64;
         let Job { queue, handler, priority, state, .. } = job;
         let own = ((job.id.0 % PLACES) as u8, job.run_at_ms);
-        let is_like = |kind: &&mut Kind| {
-            (kind.priority, kind.state) == (*priority, *state) && kind.queue == *queue && kind.handler == *handler
+        let is_like = |(place, kind): &(usize, &mut Kind)| {
+            self.owners.get(place) == job.options.owner()
+                && (kind.priority, kind.state) == (*priority, *state)
+                && kind.queue == *queue
+                && kind.handler == *handler
         };
-        match self.kinds.iter_mut().find(is_like) {
-            Some(kind) => kind.jobs.push(own),
+        match self.kinds.iter_mut().enumerate().find(is_like) {
+            Some((_, kind)) => kind.jobs.push(own),
             None => {
                 let (queue, handler) = (queue.clone(), handler.clone());
+                self.owners.extend(job.options.owner().map(|owner| (self.kinds.len(), owner.clone())));
                 self.kinds.push(Kind { queue, handler, priority: *priority, state: *state, jobs: vec![own] });
             }
         }

@@ -6,9 +6,9 @@
 //!
 //! Nothing here asks which queue a job is in: a signal from another Raft group arrives as an operation (`outbox.rs`).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
-use raftdeck_machine::{At, Feature, Table, Tracked, digest};
+use raftdeck_machine::{At, Feature, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
@@ -45,9 +45,11 @@ impl Table for SignalTable {
 /// The jobs that wait, and the signals that have not reached all of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Blocked {
-    pub(crate) waiting: BTreeSet<(Condition, JobId)>,
+    pub(crate) waiting: Set<(Condition, JobId)>,
     pub(crate) signals: Tracked<SignalTable>,
 }
+
+footprint!(Blocked { waiting, signals });
 
 impl Blocked {
     pub(crate) fn insert(&mut self, job: &Job) {
@@ -87,8 +89,9 @@ impl Blocked {
         self.signals.get(condition.to_string().as_str()).is_some()
     }
 
-    fn next_signal(&self) -> Option<(Name, Signal)> {
-        self.signals.iter().next().map(|(key, signal)| (key.clone(), *signal))
+    /// The signal after this one, or else the first.
+    fn next_signal(&self, last: &Name) -> Option<(Name, Signal)> {
+        self.signals.after(last).chain(self.signals.iter()).next().map(|(key, signal)| (key.clone(), *signal))
     }
 
     pub(crate) fn waiting_for<'a>(
@@ -125,9 +128,10 @@ impl Jobs {
     /// Lets signals reach at most `most` jobs. Returns how many it were.
     pub(crate) fn spread_signals(&mut self, most: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
         let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
+        let mut last = Name::default();
         while moved < most
             && self.tick_has_room()
-            && let Some((key, signal)) = self.blocked.next_signal()
+            && let Some((key, signal)) = self.blocked.next_signal(&last)
         {
             let condition = Condition::parse(&key);
             let Some(job) = self.blocked.waiting_for(&condition, signal.before).next() else {
@@ -141,6 +145,14 @@ impl Jobs {
                 _ => unblocked.push(job),
             }
             moved += 1;
+            if self.format.has(Feature::FairSteps) {
+                if self.blocked.waiting_for(&condition, signal.before).next().is_none()
+                    && self.blocked.signals.get(&key) == Some(&signal)
+                {
+                    self.blocked.signals.remove(&key);
+                }
+                last = key;
+            }
         }
         events.extend(JobSpan::of(unblocked).map(|jobs| JobEvent::Unblocked { jobs }));
         events.extend(JobSpan::of(cancelled).map(|jobs| JobEvent::ParentFailed { jobs }));

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_machine::Table;
+use raftdeck_machine::{Table, tree_bytes};
 use raftdeck_types::{JobState, Name};
 
 use super::Jobs;
@@ -25,6 +25,10 @@ impl Table for TurnTable {
     const NAME: &'static str = "turns";
     type Key = Name;
     type Value = BTreeMap<u8, u64>;
+
+    fn heap_bytes(turns: &Self::Value) -> u64 {
+        tree_bytes::<[u8; 9]>(turns.len())
+    }
 }
 
 impl Job {

@@ -4,7 +4,7 @@ use raftdeck_machine::{At, Feature};
 use raftdeck_types::{JobId, Name};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Jobs;
+use super::{Jobs, ledger::Holding};
 use crate::{
     job::{
         Job,
@@ -52,7 +52,11 @@ impl Jobs {
             && schedule.catch_up == CatchUp::All
             && last.is_some_and(is_made_up);
         let is_short = self.queue_counts(&job.queue).live() < SHORT_QUEUE_JOBS;
+        let owner = self.ledger.payer(Holding::Schedules, name).cloned();
+        let is_beyond_share = owner.as_ref().is_some_and(|owner| self.ledger.refusal(owner, 1).is_some());
+        let caller = std::mem::replace(&mut self.ledger.caller, owner);
         let fire = match last.map(|last| last.id) {
+            _ if is_beyond_share => Fire::Full,
             _ if self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short) => Fire::Full,
             Some(last) if in_turn => {
                 // A suspended job waits for an operator instead.
@@ -68,6 +72,7 @@ impl Jobs {
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }
         };
+        self.ledger.caller = caller;
         self.note_fire(name, time_ms, fire);
         let Fire::Submitted(id) = fire else { return None };
         self.schedules.states.get_mut(name)?.last_job = Some(id);

@@ -7,13 +7,14 @@
 //!
 //! With TLS, each user has keys of its own, and at most half of all.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Set, Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{
+    Jobs,
+    ledger::{Holding, Ledger},
+};
 use crate::limits::Bounds;
 
 /// So many keys take a part of a small memory budget. They are dropped soon after they expire, also without a submit.
@@ -67,6 +68,12 @@ fn user_of(key: &str) -> Option<&str> {
     key.split_once(SEPARATOR).map(|(user, _)| user)
 }
 
+fn count(key: &str, change: i64, ledger: &mut Ledger) {
+    if let Some(user) = user_of(key) {
+        ledger.count(user, Holding::IdempotencyKeys, key.len(), change);
+    }
+}
+
 fn user_max(bounds: &Bounds) -> usize {
     bounds.keys_max / 2
 }
@@ -76,10 +83,10 @@ fn user_max(bounds: &Bounds) -> usize {
 pub(crate) struct IdempotencyKeys {
     pub(crate) table: Tracked<KeyTable>,
     /// The keys by age. Several may have led to one job, if it is unique.
-    by_age: BTreeSet<(u64, JobId, Name)>,
-    /// How many keys each user has.
-    by_user: BTreeMap<Name, usize>,
+    by_age: Set<(u64, JobId, Name)>,
 }
+
+footprint!(IdempotencyKeys { table, by_age });
 
 impl Jobs {
     /// The entry of a key that has not expired at this log time.
@@ -90,11 +97,9 @@ impl Jobs {
 
 impl IdempotencyKeys {
     /// Completes a table that has been loaded.
-    pub(crate) fn restore(&mut self) {
+    pub(crate) fn restore(&mut self, ledger: &mut Ledger) {
         self.by_age = self.table.iter().map(|(key, entry)| (entry.at_ms, entry.job, key.clone())).collect();
-        for user in self.table.iter().filter_map(|(key, _)| user_of(key)) {
-            *self.by_user.entry(user.into()).or_default() += 1;
-        }
+        self.table.iter().for_each(|(key, _)| count(key, 1, ledger));
     }
 
     /// The entry of a key that has not expired.
@@ -103,20 +108,21 @@ impl IdempotencyKeys {
     }
 
     /// Adds a key, or replaces an expired one.
-    pub(crate) fn insert(&mut self, key: &str, entry: IdempotencyEntry) {
+    pub(crate) fn insert(&mut self, key: &str, entry: IdempotencyEntry, ledger: &mut Ledger) {
         if let Some(expired) = self.table.get(key) {
             self.by_age.remove(&(expired.at_ms, expired.job, key.into()));
-        } else if let Some(user) = user_of(key) {
-            *self.by_user.entry(user.into()).or_default() += 1;
+        } else {
+            count(key, 1, ledger);
         }
         self.by_age.insert((entry.at_ms, entry.job, key.into()));
         self.table.insert(key.into(), entry);
     }
 
     /// Why a submit with this key is refused, if there is no room for another one.
-    pub(crate) fn refusal(&self, key: &str, bounds: &Bounds) -> Option<String> {
-        let (whose, kept, limit) = match user_of(key).and_then(|user| self.by_user.get_key_value(user)) {
-            Some((user, kept)) if *kept >= user_max(bounds) => (format!(" of user {user}"), *kept, user_max(bounds)),
+    pub(crate) fn refusal(&self, key: &str, bounds: &Bounds, ledger: &Ledger) -> Option<String> {
+        let of_user = user_of(key).map(|user| (user, ledger.usage(user).of(Holding::IdempotencyKeys).count as usize));
+        let (whose, kept, limit) = match of_user {
+            Some((user, kept)) if kept >= user_max(bounds) => (format!(" of user {user}"), kept, user_max(bounds)),
             _ => (String::new(), self.table.len(), bounds.keys_max),
         };
         let is_refused = kept >= limit && self.table.get(key).is_none();
@@ -124,25 +130,37 @@ impl IdempotencyKeys {
     }
 
     /// When a tick should drop expired keys. Submits do that, too, but are refused while the keys take all room or memory.
-    pub(crate) fn due_ms(&self, bounds: &Bounds) -> Option<u64> {
-        let is_full =
-            self.table.len() >= bounds.keys_max || self.by_user.values().any(|kept| *kept >= user_max(bounds));
-        let (_, _, oldest) = self.by_age.first().filter(|_| is_full || self.table.len() >= MANY_KEYS)?;
+    pub(crate) fn due_ms(&self, bounds: &Bounds, ledger: &Ledger) -> Option<u64> {
+        let is_full = self.table.len() >= bounds.keys_max;
+        let may_fill_quota = !ledger.accounts.is_empty() && self.table.len() >= user_max(bounds);
+        let may_refuse = is_full || may_fill_quota || self.table.len() >= MANY_KEYS || !ledger.shares.is_empty();
+        let (_, _, oldest) = self.by_age.first().filter(|_| may_refuse)?;
         self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROPPED_WITHIN_MS })
     }
 
     /// Drops expired keys, the oldest first. A limited number, because a day may end with millions.
-    pub(crate) fn drop_expired(&mut self, now_ms: u64, bounds: &Bounds) {
-        for _ in 0..bounds.tick_moves_max {
+    pub(crate) fn drop_expired(&mut self, now_ms: u64, most: u32, bounds: &Bounds, ledger: &mut Ledger) {
+        for _ in 0..most {
             let Some((_, _, oldest)) = self.by_age.first() else { return };
             if self.table.get(oldest).is_some_and(|entry| entry.expires_at_ms(bounds) > now_ms) {
                 return;
             }
-            self.table.remove(oldest);
-            if let Some(kept) = user_of(oldest).and_then(|user| self.by_user.get_mut(user)) {
-                *kept -= 1;
-            }
-            self.by_age.pop_first();
+            self.forget(&oldest.clone(), ledger);
+        }
+    }
+
+    /// Drops keys of a user before their time. Returns how many it were.
+    pub(crate) fn drop_of(&mut self, user: &str, most: usize, ledger: &mut Ledger) -> usize {
+        let keys = self.table.after(of_user(user, "").as_str()).map(|(key, _)| key);
+        let keys = Vec::from_iter(keys.take_while(|key| user_of(key) == Some(user)).take(most).cloned());
+        keys.iter().for_each(|key| self.forget(key, ledger));
+        keys.len()
+    }
+
+    fn forget(&mut self, key: &Name, ledger: &mut Ledger) {
+        if let Some(entry) = self.table.remove(key) {
+            self.by_age.remove(&(entry.at_ms, entry.job, key.clone()));
+            count(key, -1, ledger);
         }
     }
 }
@@ -156,14 +174,15 @@ mod tests {
         let (mut keys, bounds) = (IdempotencyKeys::default(), Bounds { keys_max: 4, ..Bounds::STANDARD });
         let entry =
             IdempotencyEntry { request_digest: 0, job: JobId(1), state: JobState::Available, index: 1, at_ms: 0 };
+        let mut ledger = Ledger::default();
         for key in ["a", "b"] {
-            keys.insert(&of_user("eve", key), entry);
+            keys.insert(&of_user("eve", key), entry, &mut ledger);
         }
-        let refusal = keys.refusal(&of_user("eve", "c"), &bounds);
+        let refusal = keys.refusal(&of_user("eve", "c"), &bounds, &ledger);
         assert_eq!(refusal.unwrap(), "2 idempotency keys of user eve are kept for 24 h each, the limit is 2");
-        assert_eq!(keys.refusal(&of_user("eve", "a"), &bounds), None);
-        assert_eq!(keys.refusal(&of_user("alice", "c"), &bounds), None);
-        keys.drop_expired(keys.due_ms(&bounds).unwrap(), &bounds);
-        assert_eq!(keys.refusal(&of_user("eve", "c"), &bounds), None);
+        assert_eq!(keys.refusal(&of_user("eve", "a"), &bounds, &ledger), None);
+        assert_eq!(keys.refusal(&of_user("alice", "c"), &bounds, &ledger), None);
+        keys.drop_expired(keys.due_ms(&bounds, &ledger).unwrap(), 2, &bounds, &mut ledger);
+        assert_eq!(keys.refusal(&of_user("eve", "c"), &bounds, &ledger), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The live jobs. A backlog is *cold*: its records are packed, and its payloads are only in the state database.
+//! The live jobs. A backlog is *cold*: its records are packed, and its payloads and long texts are only in the state database.
 //!
 //! No operation reads a payload, so nothing that replicas agree on depends on which jobs are cold, and each decides that by itself. A job
 //! becomes cold only when the state database has it. Whoever needs the payload then takes it from there: the node that answers a claim,
@@ -6,19 +6,20 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use raftdeck_machine::{Footprint, tree_bytes};
 use raftdeck_types::JobId;
 
 use super::{
     block::{Block, Summary},
     page::{PLACES, Page},
 };
-use crate::{
-    job::Job,
-    limits::{COLD_JOB_BYTES, JOB_BYTES, OPTION_INDEX_BYTES},
-};
+use crate::job::Job;
 
 /// A longer record is not packed, because each change of a page moves its bytes.
-const PACKED_BYTES_MAX: usize = 1024;
+const PACKED_BYTES_MAX: usize = 2048;
+
+/// About the memory of a draft.
+const DRAFT_BYTES: u64 = 1500;
 
 /// A page gets no block if one of its jobs is neither cold nor finished after so many writes.
 const DRAFT_WRITES_MAX: u32 = 40;
@@ -50,13 +51,12 @@ pub(super) fn packed(page: &Page, id: JobId) -> Option<Arc<Job>> {
     page.get(id.0 % PLACES).map(|record| Arc::new(Job::unpack(&record)))
 }
 
-/// The memory of a cold job outside of its page.
-fn index_bytes(job: &Job) -> u64 {
-    COLD_JOB_BYTES + if job.options.is_empty() { 0 } else { OPTION_INDEX_BYTES }
-}
-
-fn warm_bytes(job: &Job) -> u64 {
-    JOB_BYTES + job.payload.len() as u64
+impl Footprint for Live {
+    fn heap_bytes(&self) -> u64 {
+        let Self { unpacked, warm_bytes, pages: _, cold_bytes, drafts, packed_count: _, digest: _, payload_bytes: _ } =
+            self;
+        tree_bytes::<(JobId, Unpacked)>(unpacked.len()) + warm_bytes + cold_bytes + drafts.len() as u64 * DRAFT_BYTES
+    }
 }
 
 impl Live {
@@ -107,13 +107,17 @@ impl Live {
     pub(crate) fn insert(&mut self, job: Arc<Job>, digest: u64) {
         self.digest = self.digest.wrapping_add(digest);
         self.payload_bytes += job.payload_bytes() as u64;
-        self.warm_bytes += warm_bytes(&job);
+        self.warm_bytes += job.heap_bytes();
         self.unpacked.insert(job.id, Unpacked { job, digest });
     }
 
     /// Adds a job that the state database has, without its payload.
     pub(crate) fn insert_cold(&mut self, mut job: Job, digest: u64) {
         job.leave_payload();
+        // The diagnosis reads the note of the present attempt.
+        if job.lease.is_none() {
+            job.leave_notes();
+        }
         let record = job.pack();
         if job.lease.is_some() || record.len() > PACKED_BYTES_MAX {
             return self.insert(Arc::new(job), digest);
@@ -121,7 +125,7 @@ impl Live {
         let page = self.pages.entry(job.id.0 / PLACES).or_default();
         self.cold_bytes -= page.memory_bytes();
         page.insert(job.id.0 % PLACES, &record);
-        self.cold_bytes += page.memory_bytes() + index_bytes(&job);
+        self.cold_bytes += page.memory_bytes();
         self.packed_count += 1;
         self.digest = self.digest.wrapping_add(digest);
         self.payload_bytes += job.payload_bytes() as u64;
@@ -130,7 +134,7 @@ impl Live {
     pub(crate) fn remove(&mut self, id: JobId) -> Option<Arc<Job>> {
         let Unpacked { job, digest } = match self.unpacked.remove(&id) {
             Some(own) => {
-                self.warm_bytes -= warm_bytes(&own.job);
+                self.warm_bytes -= own.job.heap_bytes();
                 own
             }
             None => self.remove_packed(id)?,
@@ -144,7 +148,7 @@ impl Live {
         let page = self.pages.get_mut(&(id.0 / PLACES))?;
         let job = packed(page, id)?;
         self.drafts.remove(&(id.0 / PLACES));
-        self.cold_bytes -= page.memory_bytes() + index_bytes(&job);
+        self.cold_bytes -= page.memory_bytes();
         page.remove(id.0 % PLACES);
         self.cold_bytes += page.memory_bytes();
         if page.is_empty() {
@@ -187,7 +191,7 @@ impl Live {
     }
 
     pub(crate) fn insert_block(&mut self, Block { number, page, summary }: Block) {
-        self.cold_bytes += page.memory_bytes() + page.len() as u64 * COLD_JOB_BYTES;
+        self.cold_bytes += page.memory_bytes();
         self.packed_count += page.len();
         self.digest = self.digest.wrapping_add(summary.digest);
         self.payload_bytes += summary.payload_bytes;
@@ -209,11 +213,6 @@ impl Live {
 
     pub(crate) fn warm_bytes(&self) -> u64 {
         self.warm_bytes
-    }
-
-    /// The memory of all jobs, with their entries in the indexes.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.warm_bytes + self.cold_bytes
     }
 }
 

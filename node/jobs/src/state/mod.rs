@@ -12,23 +12,24 @@ mod fairness;
 mod firing;
 pub(crate) mod idempotency;
 pub(crate) mod lease;
+pub(crate) mod ledger;
+mod limit_sweep;
 mod live;
+mod memory;
 pub(crate) mod outbox;
 mod pace;
 mod page;
 pub(crate) mod queue_limits;
 pub(crate) mod results;
+pub(crate) mod shares;
 pub(crate) mod statistics;
 pub(crate) mod unique;
 pub(crate) mod withdrawn;
 pub(crate) mod workers;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use raftdeck_machine::{At, Feature, LogFormat, Skipped, Tracked};
+use raftdeck_machine::{At, Feature, LogFormat, Map, Skipped, Tracked};
 use raftdeck_types::{JobId, JobState, Name};
 
 use self::{
@@ -36,6 +37,7 @@ use self::{
     dependencies::Blocked,
     fairness::TurnTable,
     idempotency::IdempotencyKeys,
+    ledger::Ledger,
     live::{Live, newest_first},
     outbox::Outbox,
     pace::Pace,
@@ -55,9 +57,10 @@ use crate::{
         paused::Paused,
         ready::Ready,
         recent::{Recent, Recents},
+        rotations::Rotations,
     },
     job::{FinishedJobs, Job},
-    limits::{Bounds, JOB_BYTES, KEY_BYTES},
+    limits::Bounds,
     schedule::{self, Fire, Schedule, ScheduleState, Schedules},
 };
 
@@ -75,9 +78,8 @@ pub struct Jobs {
     pub(crate) changed_bytes: u64,
 
     pub(crate) live: Live,
-    live_option_bytes: u64,
     /// Finished jobs that the state database may not have yet.
-    pub(crate) finished: BTreeMap<JobId, Arc<Job>>,
+    pub(crate) finished: Map<JobId, Arc<Job>>,
     /// Sum of the digests of all finished jobs except those in `changed`; it includes those that have left memory.
     pub(crate) finished_digest: u64,
 
@@ -102,6 +104,8 @@ pub struct Jobs {
     pub(crate) workers: Workers,
     pub(crate) outbox: Outbox,
     pub(crate) locks: Tracked<LockTable>,
+    pub(crate) rotations: Rotations,
+    pub(crate) ledger: Ledger,
     pub(crate) pace: Pace,
     /// Jobs that changed since the last [`Jobs::take_changed`].
     pub(crate) changed: BTreeSet<JobId>,
@@ -125,8 +129,7 @@ impl Jobs {
             format: LogFormat::default(),
             changed_bytes: 0,
             live: Live::default(),
-            live_option_bytes: 0,
-            finished: BTreeMap::new(),
+            finished: Map::default(),
             finished_digest: 0,
             ready: Ready::default(),
             due: Due::default(),
@@ -148,6 +151,8 @@ impl Jobs {
             workers: Workers::default(),
             outbox: Outbox::default(),
             locks: Tracked::default(),
+            rotations: Rotations::default(),
+            ledger: Ledger::default(),
             pace: Pace::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
@@ -159,7 +164,11 @@ impl Jobs {
         let mut job = self.take(id);
         let claimed_at_ms = job.lease.as_ref().map(|lease| lease.claimed_at_ms);
         let parents = Vec::from_iter(job.options.parents());
-        edit(Arc::make_mut(&mut job));
+        let record = Arc::make_mut(&mut job);
+        edit(record);
+        if self.format.has(Feature::NotesOnDisk) {
+            record.detach_long_notes();
+        }
         self.statistics.changed(&job, claimed_at_ms, at);
         let job = self.put(job, at);
         parents.into_iter().for_each(|parent| self.release_result(parent));
@@ -171,11 +180,12 @@ impl Jobs {
         let Some(job) = self.live.remove(id) else { panic!("job {id} must be live to change") };
         self.counts.remove(&job);
         self.due.remove(&job);
+        self.ledger.count_job(&job, -1);
         if has_begun(job.state) {
             self.begun.remove(&id);
             self.workers.count(&job, -1);
         }
-        if job.options.is_empty() {
+        if job.options.is_plain() {
             if job.state == JobState::Available {
                 self.ready.remove(&job);
             }
@@ -210,7 +220,7 @@ impl Jobs {
             self.index(&job);
             self.live.insert(job.clone(), 0);
         }
-        if !job.options.is_empty() || !self.limited.table.is_empty() {
+        if !job.options.is_plain() || !self.limited.table.is_empty() || !self.paused.queues.is_empty() {
             self.refresh(&job);
         }
         job
@@ -219,11 +229,12 @@ impl Jobs {
     /// Adds a live job to every index that it belongs to.
     pub(crate) fn index(&mut self, job: &Job) {
         self.due.insert(job);
+        self.ledger.count_job(job, 1);
         if has_begun(job.state) {
             self.begun.insert(job.id);
             self.workers.count(job, 1);
         }
-        if !job.options.is_empty() {
+        if !job.options.is_plain() {
             self.add_with_options(job);
         } else if job.state == JobState::Available {
             self.ready.insert(job);
@@ -231,7 +242,6 @@ impl Jobs {
     }
 
     fn add_with_options(&mut self, job: &Job) {
-        self.live_option_bytes += job.options.bytes();
         self.uniques.insert(job);
         self.blocked.insert(job);
         self.results.add_reader(job);
@@ -241,7 +251,6 @@ impl Jobs {
     }
 
     fn remove_with_options(&mut self, job: &Job) {
-        self.live_option_bytes -= job.options.bytes();
         self.uniques.remove(job);
         self.blocked.remove(job);
         self.results.remove_reader(job);
@@ -266,10 +275,8 @@ impl Jobs {
     /// How many jobs can start now: those that are available, without those of paused queues, those behind others of their
     /// key, and those beyond the limits of their queue.
     pub fn claimable_count(&self) -> u64 {
-        let available = |queue| self.queue_counts(queue).get(JobState::Available) - self.lines.hidden(queue);
-        let paused: u64 = self.paused_queues().map(available).sum();
         let total = self.counts.total.get(JobState::Available);
-        total - self.lines.hidden_total - paused - self.limited.withheld_total
+        total - self.lines.hidden_total - self.paused.held_total - self.limited.withheld_total
     }
 
     /// A job that is in memory: live, or finished and perhaps not persisted yet. Its payload may be absent.
@@ -310,17 +317,6 @@ impl Jobs {
 
     pub fn live_count(&self) -> usize {
         self.live.len()
-    }
-
-    /// The memory that live jobs, idempotency keys, schedules and the results of parents take, roughly.
-    pub fn live_bytes(&self) -> u64 {
-        // A member of an older release has no cold jobs.
-        let as_if_warm = self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES;
-        let jobs = if self.format.has(Feature::LargeBacklog) { self.live.bytes() } else { as_if_warm };
-        jobs + self.live_option_bytes
-            + self.keys.table.len() as u64 * KEY_BYTES
-            + self.schedules.bytes
-            + self.results.bytes
     }
 
     /// The size of the payloads of live jobs.

@@ -5,7 +5,7 @@
 //! once, because it names the last job that it is for, and that job waits again only if it is retried. For this case, the retry of a
 //! parent takes back the answers that are not confirmed. `courier.rs` decides what is sent when.
 
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,10 @@ impl Table for WatchedTable {
     const NAME: &'static str = "watched_jobs";
     type Key = u64;
     type Value = Vec<JobId>;
+
+    fn heap_bytes(children: &Vec<JobId>) -> u64 {
+        (children.len().max(4) * size_of::<JobId>()) as u64
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -71,6 +75,8 @@ pub(crate) struct Outbox {
     pub(crate) watched: Tracked<WatchedTable>,
     pub(crate) events: Tracked<LateEventTable>,
 }
+
+footprint!(Outbox { messages, watched, events });
 
 impl Outbox {
     pub(crate) fn watch(&mut self, parent: JobId, child: JobId) {
@@ -186,7 +192,7 @@ impl Jobs {
 
     /// Asks again for all parents in other groups. A backup copies one group after the other, so a command may be in neither copy.
     pub(crate) fn watch_parents_again(&mut self) {
-        for (condition, child) in &self.blocked.waiting {
+        for (condition, child) in self.blocked.waiting.iter() {
             match condition {
                 Condition::Finished(parent) if self.is_remote(*parent) => self.outbox.watch(*parent, *child),
                 _ => {}

@@ -8,10 +8,10 @@ use raftdeck_types::JobId;
 use super::Jobs;
 use crate::{
     job::Job,
-    limits::{JOB_BYTES, TICK_BYTES_MAX},
+    limits::{JOB_BYTES, PASSING_MOVES_MAX, STEP_MOVES_MAX, TICK_BYTES_MAX},
 };
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pace {
     /// The payloads of the jobs that came due or got a signal in the current operation. The same on all replicas.
     of_operation: u64,
@@ -40,16 +40,31 @@ impl Pace {
 }
 
 impl Jobs {
+    /// How many changes an operation makes on its way that it has not caused.
+    pub(crate) fn passing_moves(&self) -> u32 {
+        if self.format.has(Feature::FairSteps) { PASSING_MOVES_MAX } else { self.bounds.tick_moves_max }
+    }
+
+    /// How many changes of one kind an operation may make, after `moved` others.
+    pub(crate) fn moves_left(&self, moved: u32) -> u32 {
+        if self.format.has(Feature::FairSteps) {
+            self.bounds.tick_moves_max.min(STEP_MOVES_MAX)
+        } else {
+            self.bounds.tick_moves_max - moved
+        }
+    }
+
     /// Whether the current operation may change another such job.
     pub(crate) fn tick_has_room(&self) -> bool {
         !self.format.has(Feature::LargeBacklog) || self.pace.of_operation < TICK_BYTES_MAX
     }
 
     pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
-        let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0);
+        let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.lacks_notes());
         let job = self.change(id, at, edit);
         self.pace.of_operation += job.payload_bytes() as u64;
-        self.pace.untaken += if is_cold { JOB_BYTES + job.payload_bytes() as u64 } else { 0 };
+        self.pace.untaken +=
+            if is_cold { JOB_BYTES.max(job.head_bytes() as u64) + job.payload_bytes() as u64 } else { 0 };
         job
     }
 }

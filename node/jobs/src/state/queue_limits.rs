@@ -7,16 +7,14 @@
 //! Law: how many jobs a queue or a key may start follows from what is persisted, not from the moment at which it was last
 //! calculated. Otherwise, a node that restarted would give out other jobs than the others.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use raftdeck_machine::{Table, Tracked, digest};
+use raftdeck_machine::{Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
     JobId, JobState, Name, scoped,
     validation::{Invalid, between},
 };
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{Jobs, ledger::Holding, limit_sweep::SweepTable};
 use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN};
 
 /// Starts are counted in this many parts of a period, and forgotten by a tick for each. A start counts until the end of its
@@ -74,6 +72,10 @@ impl Table for StartTable {
     type Key = Name;
     type Value = Starts;
 
+    fn heap_bytes(starts: &Starts) -> u64 {
+        (starts.parts.len().max(4) * size_of::<(u64, u32)>()) as u64
+    }
+
     fn digest(scope: &Name, starts: &Starts) -> u64 {
         digest(&("starts", scope, starts))
     }
@@ -84,14 +86,17 @@ impl Table for StartTable {
 pub(crate) struct Limited {
     pub(crate) table: Tracked<LimitTable>,
     pub(crate) starts: Tracked<StartTable>,
+    pub(crate) sweeps: Tracked<SweepTable>,
     /// When the next starts of each scope no longer count.
-    due: BTreeSet<(u64, Name)>,
+    due: Set<(u64, Name)>,
     /// How many jobs each queue of the table gives now.
-    rooms: BTreeMap<Name, u64>,
+    rooms: Map<Name, u64>,
     /// Available jobs that their queue does not give now, by queue.
-    withheld: BTreeMap<Name, u64>,
+    withheld: Map<Name, u64>,
     pub(crate) withheld_total: u64,
 }
+
+footprint!(Limited { table, starts, sweeps, due, rooms, withheld }, fixed { withheld_total });
 
 impl QueueLimits {
     pub(crate) fn validate(&self) -> Result<(), Invalid> {
@@ -162,7 +167,7 @@ impl Limited {
         self.set_starts(scope, starts);
     }
 
-    fn set_starts(&mut self, scope: Name, starts: Starts) {
+    pub(super) fn set_starts(&mut self, scope: Name, starts: Starts) {
         if let Some(before_ms) = self.starts.get(&scope).and_then(Starts::due_ms) {
             self.due.remove(&(before_ms, scope.clone()));
         }
@@ -188,7 +193,7 @@ impl Limited {
         Some(scope)
     }
 
-    /// Sets the limits of a queue. Its rates begin anew.
+    /// Sets the limits of a queue. Its rate begins anew, and a sweep does the same for its keys.
     pub(crate) fn set(&mut self, queue: &Name, limits: QueueLimits) {
         if limits == QueueLimits::default() {
             self.table.remove(queue);
@@ -196,10 +201,7 @@ impl Limited {
         } else {
             self.table.insert(queue.clone(), limits);
         }
-        let of_keys = format!("{queue} ");
-        let keys = self.starts.after(of_keys.as_str()).map(|(scope, _)| scope.clone());
-        let scopes: Vec<Name> = keys.take_while(|scope| scope.starts_with(&of_keys)).chain([queue.clone()]).collect();
-        scopes.into_iter().for_each(|scope| self.set_starts(scope, Starts::default()));
+        self.set_starts(queue.clone(), Starts::default());
     }
 
     /// Notes how many of its `available` jobs a queue gives now; `None` for all.
@@ -230,12 +232,15 @@ impl Jobs {
     /// Counts the start of a job against the rates of its queue and its key.
     pub(crate) fn count_start(&mut self, job: JobId, now_ms: u64) {
         let Some(live) = (!self.limited.table.is_empty()).then(|| self.live.of(job)) else { return };
-        let Some(QueueLimits { rate, rate_per_key, .. }) = self.limited.of(&live.queue).copied() else { return };
-        let (queue, line) = (live.queue.clone(), live.line());
-        for (scope, rate) in [(Some(queue), rate), (line, rate_per_key)] {
-            if let (Some(scope), Some(rate)) = (scope, rate) {
-                self.limited.started(scope, rate, now_ms);
-            }
+        let Some(limits) = self.limited.of(&live.queue).copied() else { return };
+        if let Some(rate) = limits.rate {
+            self.limited.started(live.queue.clone(), rate, now_ms);
+        }
+        if let Some(line) = live.line()
+            && let Some(rate) = self.limited.of_line(&live.queue, &line).rate_per_key
+        {
+            self.ledger.charge(live.options.owner(), Holding::Rates, &line, line.len());
+            self.limited.started(line, rate, now_ms);
         }
     }
 
@@ -247,6 +252,9 @@ impl Jobs {
         {
             let queue = scope.split(' ').next().unwrap_or_default().into();
             if scope != queue {
+                if self.limited.starts.get(&scope).is_none() {
+                    self.ledger.refund(Holding::Rates, &scope);
+                }
                 self.refresh_line(&queue, &scope);
             }
             self.refresh_room(&queue);
@@ -257,7 +265,8 @@ impl Jobs {
 
     /// Opens the lines of all queues, after a restart.
     pub(crate) fn reopen_all(&mut self) {
-        let limited: Vec<Name> = self.limited.table.iter().map(|(queue, _)| queue.clone()).collect();
+        let limited: Vec<Name> =
+            self.limited_queues().map(|(queue, _)| queue).chain(self.paused_queues()).map(Name::from).collect();
         let lines: Vec<(Name, Name)> =
             self.lines.iter().map(|(queue, key, _)| (queue.into(), scoped(queue, key))).collect();
         lines.iter().for_each(|(queue, line)| self.refresh_line(queue, line));
@@ -266,24 +275,28 @@ impl Jobs {
 
     /// Sets the limits of a queue; none for the default.
     pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits) {
+        let before = self.queue_limits(queue);
         self.limited.set(queue, limits);
-        self.lines.of_queue(queue).iter().for_each(|line| self.refresh_line(queue, line));
+        self.begin_sweep(queue, before);
         self.refresh_room(queue);
     }
 
     /// Something in a queue changed: finds out how many of its jobs can start.
     pub(crate) fn refresh_room(&mut self, queue: &Name) {
-        if self.limited.of(queue).is_some() {
-            // The jobs of a paused queue are left out by themselves.
-            let room = self.room(queue).filter(|_| !self.is_paused(queue));
+        let is_paused = self.is_paused(queue);
+        let is_limited = self.limited.of(queue).is_some();
+        if is_paused || is_limited {
             let available = self.queue_counts(queue).get(JobState::Available) - self.lines.hidden(queue);
-            self.limited.set_room(queue, available, room);
+            self.paused.set_held(queue, if is_paused { available } else { 0 });
+            // The jobs of a paused queue are left out by themselves.
+            self.limited.set_room(queue, available, self.room(queue).filter(|_| !is_paused));
         }
+        self.ready.set_open(queue, self.is_open(queue));
     }
 
     /// Opens the line of a key as far as its limits allow.
     pub(crate) fn refresh_line(&mut self, queue: &Name, scope: &Name) {
-        let limits = self.limited.of(queue).copied().unwrap_or_default();
+        let limits = self.limited.of_line(queue, scope);
         let starts = self.limited.rate_left(scope, limits.rate_per_key);
         self.lines.refresh(queue, scope, limits.running_per_key.unwrap_or(1), starts, |id, is_open| {
             let job = &self.live.of(id);

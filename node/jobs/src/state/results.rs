@@ -6,17 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_machine::{Feature, Table, Tracked};
+use raftdeck_machine::{Feature, Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{Jobs, ledger::Holding};
 use crate::{
     job::{
         Job,
         options::{Condition, JobOption, Parent},
     },
-    limits::{KEY_BYTES, PARENT_RESULTS_BYTES_MAX},
+    limits::PARENT_RESULTS_BYTES_MAX,
 };
 
 #[derive(Clone, Debug)]
@@ -34,9 +34,9 @@ pub(crate) struct Results {
     pub(crate) table: Tracked<ResultTable>,
     /// Each finished parent with each of its live children.
     readers: BTreeSet<(JobId, JobId)>,
-    /// The memory that the table takes, roughly.
-    pub(crate) bytes: u64,
 }
+
+footprint!(Results { table, readers });
 
 /// A parent as the worker of its child gets it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,16 +75,7 @@ impl Parents {
     }
 }
 
-fn size(result: &Bytes) -> u64 {
-    result.len() as u64 + KEY_BYTES
-}
-
 impl Results {
-    /// Completes a table that has been loaded.
-    pub(crate) fn restore(&mut self) {
-        self.bytes = self.table.iter().map(|(_, result)| size(result)).sum();
-    }
-
     pub(super) fn add_reader(&mut self, child: &Job) {
         self.readers.extend(child.options.finished_parents().map(|(parent, _)| (parent, child.id)));
     }
@@ -93,6 +84,10 @@ impl Results {
         for (parent, _) in child.options.finished_parents() {
             self.readers.remove(&(parent, child.id));
         }
+    }
+
+    fn first_reader(&self, parent: JobId) -> Option<JobId> {
+        self.readers.range((parent, JobId(0))..=(parent, JobId(u64::MAX))).next().map(|(_, child)| *child)
     }
 
     pub(crate) fn get(&self, parent: JobId) -> Option<&Bytes> {
@@ -122,7 +117,9 @@ impl Jobs {
     /// Keeps the result of a completed job, if a job or the outbox needs it.
     pub(crate) fn keep_result(&mut self, parent: JobId, result: &Bytes) {
         if self.format.has(Feature::ParentResults) && self.results.get(parent).is_none() && self.needs_result(parent) {
-            self.results.bytes += size(result);
+            let reader = self.children(parent).next().or_else(|| self.job(self.results.first_reader(parent)?));
+            let owner = reader.as_ref().and_then(|reader| reader.options.owner());
+            self.ledger.charge(owner, Holding::Results, &parent, result.len());
             // A copy: the original may share its memory with a whole log entry.
             self.results.table.insert(parent.0, Bytes::copy_from_slice(result));
         }
@@ -131,13 +128,14 @@ impl Jobs {
     /// Drops the result of a job, unless a job or the outbox still needs it.
     pub(crate) fn release_result(&mut self, parent: JobId) {
         if self.results.get(parent).is_some() && !self.needs_result(parent) {
-            self.results.bytes -= self.results.table.remove(&parent.0).as_ref().map_or(0, size);
+            self.results.table.remove(&parent.0);
+            self.ledger.refund(Holding::Results, &parent);
         }
     }
 
     fn needs_result(&self, parent: JobId) -> bool {
         self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).next().is_some()
-            || self.results.readers.range((parent, JobId(0))..=(parent, JobId(u64::MAX))).next().is_some()
+            || self.results.first_reader(parent).is_some()
             || self.outbox.has_answer(parent)
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Footprint, tree_bytes};
 use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
 
 use super::{
@@ -95,6 +95,15 @@ impl Flow {
 
     fn has_ended(&self, now_ms: u64) -> bool {
         self.minute + 1 < now_ms / MINUTE_MS
+    }
+}
+
+impl Footprint for Statistics {
+    fn heap_bytes(&self) -> u64 {
+        let Self { flows, count, swept: _, overall } = self;
+        let trees = tree_bytes::<(Name, BTreeMap<Name, Box<Flow>>)>(flows.len())
+            + flows.len() as u64 * tree_bytes::<(Name, Box<Flow>)>(count / flows.len().max(1));
+        trees + (count * size_of::<Flow>()) as u64 + overall.heap_bytes()
     }
 }
 

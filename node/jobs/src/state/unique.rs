@@ -4,19 +4,22 @@
 //! mean the same work: to rebuild an index, to sync a customer. A job has its key until it starts, until it finishes, or for
 //! some time. The first two follow from the jobs themselves; only keys for some time need a table.
 
-use std::collections::BTreeSet;
-
-use raftdeck_machine::{At, Table, Tracked, digest};
+use raftdeck_machine::{At, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, JobState, Name, scoped};
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{
+    Jobs,
+    ledger::{Holding, Ledger},
+};
 use crate::job::{
     Job,
     new_job::{NewJob, Submitted},
     options::JobOption,
     unique::{IfExists, Unique, Until},
 };
+
+const DROPPED_WITHIN_MS: u64 = 5_000;
 
 /// A key that a job has for some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,11 +46,13 @@ impl Table for PeriodTable {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Uniques {
     /// By queue and key; from the live jobs.
-    held: BTreeSet<(Name, JobId)>,
+    held: Set<(Name, JobId)>,
     pub(crate) periods: Tracked<PeriodTable>,
     /// The periods by their ends.
-    ends: BTreeSet<(u64, Name)>,
+    ends: Set<(u64, Name)>,
 }
+
+footprint!(Uniques { held, periods, ends });
 
 impl Job {
     /// The key that it has because of its state.
@@ -84,22 +89,34 @@ impl Uniques {
     }
 
     /// Drops periods that are over, the earliest first.
-    pub(crate) fn drop_ended(&mut self, now_ms: u64, most: u32) {
+    pub(crate) fn drop_ended(&mut self, now_ms: u64, most: u32, ledger: &mut Ledger) {
         for _ in 0..most {
             let Some((_, key)) = self.ends.first().filter(|(until_ms, _)| *until_ms <= now_ms).cloned() else { return };
-            self.ends.pop_first();
-            self.periods.remove(&key);
+            self.forget(&key, ledger);
         }
     }
 
+    pub(crate) fn forget(&mut self, key: &Name, ledger: &mut Ledger) {
+        if let Some(period) = self.periods.remove(key) {
+            self.ends.remove(&(period.until_ms, key.clone()));
+            ledger.refund(Holding::UniqueKeys, key);
+        }
+    }
+
+    /// When a tick should drop periods. It comes a little late, so that it finds many.
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROPPED_WITHIN_MS))
+    }
+
     /// Keeps the key of a new job, if it has it for some time.
-    pub(crate) fn keep(&mut self, queue: &Name, unique: &Unique, first: Submitted, now_ms: u64) {
+    pub(crate) fn keep(&mut self, queue: &Name, unique: &Unique, first: Submitted, now_ms: u64, ledger: &mut Ledger) {
         if let Until::Time { period_ms } = unique.until {
             let (key, until_ms) = (scoped(queue, &unique.key), now_ms.saturating_add(period_ms));
             if let Some(before) = self.periods.get(&key) {
                 self.ends.remove(&(before.until_ms, key.clone()));
             }
             self.ends.insert((until_ms, key.clone()));
+            ledger.charge_caller(Holding::UniqueKeys, &key, key.len());
             self.periods.insert(key, Period { until_ms, first });
         }
     }

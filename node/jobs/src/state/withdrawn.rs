@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Table, Tracked, footprint};
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,8 @@ pub struct Withdrawn {
     /// The sum of the digests of these.
     pub unwritten_digest: u64,
 }
+
+footprint!(Withdrawn { jobs }, fixed { unwritten, unwritten_digest });
 
 /// Numbers about finished jobs that [`Meta`](crate::persist::Meta) does not have, because its format cannot grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +60,8 @@ pub(crate) struct Withdrawals {
     /// Jobs whose old record the state database may still have.
     hidden: BTreeSet<JobId>,
 }
+
+footprint!(Withdrawals { numbers, new, hidden });
 
 impl Withdrawals {
     pub(crate) fn numbers(&self) -> FinishedNumbers {

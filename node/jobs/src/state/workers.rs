@@ -5,13 +5,16 @@
 //! A label may have a capacity: the worker runs at most so many jobs that need it. What is in use follows from the leases, so
 //! no capacity can leak.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::collections::BTreeMap;
 
-use raftdeck_machine::{Table, Tracked};
+use raftdeck_machine::{Footprint as _, Map, Set, Table, Tracked, footprint, tree_bytes};
 use raftdeck_types::{Name, scoped};
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{
+    Jobs,
+    ledger::{Holding, Ledger, user_of_worker},
+};
 use crate::{job::Job, limits::WORKER_TTL_MS};
 
 /// A registered worker.
@@ -35,6 +38,11 @@ impl Table for WorkerTable {
     const NAME: &'static str = "workers";
     type Key = Name;
     type Value = Worker;
+
+    fn heap_bytes(worker: &Worker) -> u64 {
+        let labels: u64 = worker.labels.keys().map(Name::heap_bytes).sum();
+        worker.handlers.heap_bytes() + tree_bytes::<(Name, u32)>(worker.labels.len()) + labels
+    }
 }
 
 /// When each handler was registered last. A handler outlives its workers, so that submits continue while they restart.
@@ -52,9 +60,25 @@ pub(crate) struct Workers {
     pub(crate) table: Tracked<WorkerTable>,
     pub(crate) handlers: Tracked<HandlerTable>,
     /// The workers by the time of their last registration.
-    by_age: BTreeSet<(u64, Name)>,
+    by_age: Set<(u64, Name)>,
     /// Numbers of running jobs. The key is a worker for its total, or `scoped(worker, label)`.
-    running: BTreeMap<Name, u32>,
+    running: Map<Name, u32>,
+}
+
+footprint!(Workers { table, handlers, by_age, running });
+
+/// What a registration is charged for its lists.
+pub(crate) fn list_bytes(handlers: &[Name], labels: &BTreeMap<Name, u32>) -> usize {
+    const NAME_BYTES: usize = 40;
+    handlers.iter().chain(labels.keys()).map(|name| NAME_BYTES + name.len()).sum()
+}
+
+impl Worker {
+    fn count(&self, name: &str, change: i64, ledger: &mut Ledger) {
+        if let Some(user) = user_of_worker(name) {
+            ledger.count(user, Holding::Workers, 2 * name.len() + list_bytes(&self.handlers, &self.labels), change);
+        }
+    }
 }
 
 impl Workers {
@@ -62,11 +86,10 @@ impl Workers {
     pub(crate) fn count(&mut self, job: &Job, change: i32) {
         let Some(lease) = &job.lease else { return };
         for name in job.options.needs().map(|label| scoped(&lease.worker, label)).chain([lease.worker.clone()]) {
-            match self.running.entry(name) {
-                Entry::Vacant(none) => _ = none.insert(1),
-                Entry::Occupied(last) if *last.get() == 1 && change < 0 => _ = last.remove(),
-                Entry::Occupied(mut running) => _ = running.insert(running.get().saturating_add_signed(change)),
-            }
+            match self.running.get(&name).copied().unwrap_or(0).saturating_add_signed(change) {
+                0 => self.running.remove(&name),
+                running => self.running.insert(name, running),
+            };
         }
     }
 
@@ -86,12 +109,15 @@ impl Workers {
     }
 
     /// Completes a table that has been loaded.
-    pub(crate) fn restore(&mut self) {
+    pub(crate) fn restore(&mut self, ledger: &mut Ledger) {
+        self.table.iter().for_each(|(name, worker)| worker.count(name, 1, ledger));
         self.by_age = self.table.iter().map(|(name, worker)| (worker.seen_ms, name.clone())).collect();
     }
 
-    pub(crate) fn insert(&mut self, name: Name, worker: Worker) {
+    pub(crate) fn insert(&mut self, name: Name, worker: Worker, ledger: &mut Ledger) {
+        worker.count(&name, 1, ledger);
         if let Some(before) = self.table.get(&name) {
+            before.count(&name, -1, ledger);
             self.by_age.remove(&(before.seen_ms, name.clone()));
         }
         self.by_age.insert((worker.seen_ms, name.clone()));
@@ -103,11 +129,13 @@ impl Workers {
         self.by_age.first().map(|(seen_ms, _)| seen_ms.saturating_add(WORKER_TTL_MS))
     }
 
-    pub(crate) fn drop_silent(&mut self, now_ms: u64) {
+    pub(crate) fn drop_silent(&mut self, now_ms: u64, ledger: &mut Ledger) {
         while self.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
             && let Some((_, name)) = self.by_age.pop_first()
         {
-            self.table.remove(&name);
+            if let Some(worker) = self.table.remove(&name) {
+                worker.count(&name, -1, ledger);
+            }
         }
     }
 }

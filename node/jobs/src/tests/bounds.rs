@@ -38,6 +38,7 @@ fn extreme_numbers_do_not_overflow() {
         handlers: vec!["h".into(), Name::default()],
         max_jobs: u32::MAX,
         lease_ms: u64::MAX,
+        round_robin: false,
     });
     assert_eq!(log.apply(op), Reply::Claimed(vec![]));
     let lease = log.claim();

@@ -12,7 +12,10 @@ mod random;
 mod schedule_model;
 mod scheduled;
 mod sessions;
+mod shares;
 pub(crate) mod tables;
+mod turns;
+mod twins;
 mod validation;
 mod workers_model;
 
@@ -47,6 +50,13 @@ impl TestLog {
     /// A log whose members all know format 4.
     pub(crate) fn of_format_4() -> Self {
         let mut log = Self::new();
+        log.upgrade();
+        log
+    }
+
+    /// A log of the newest format, whose steps make at most so many changes.
+    pub(crate) fn with_steps_of(moves: u32) -> Self {
+        let mut log = Self { machine: newest_machine(moves), stamp_ms: 1000 };
         log.upgrade();
         log
     }
@@ -120,7 +130,8 @@ impl TestLog {
     pub(crate) fn claim_from(&mut self, queues: &[&str], handlers: &[&str], max_jobs: u32) -> Vec<ClaimedJob> {
         let words = |words: &[&str]| words.iter().map(|&word| word.into()).collect();
         let (queues, handlers, worker) = (words(queues), words(handlers), "w1".into());
-        let reply = self.apply(Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 30_000 }));
+        let reply =
+            self.apply(Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 30_000, round_robin: false }));
         let Reply::Claimed(jobs) = reply else { panic!("not the reply to a claim") };
         jobs
     }
@@ -222,6 +233,14 @@ impl TestLog {
     }
 }
 
+/// The operation that raises the format belongs to the replica, so this loads the row that it writes.
+pub(crate) fn newest_machine(moves: u32) -> Machine {
+    let mut machine = TestLog::with_bounds(|bounds| bounds.tick_moves_max = moves).machine;
+    let table = machine.tables().into_iter().find(|table| table.schema().table == "log_format").unwrap();
+    table.load(Key::Number(1), &encode_record(&raftdeck_machine::LogFormat::NEWEST)).unwrap();
+    machine
+}
+
 pub(crate) fn job() -> NewJob {
     NewJob { handler: "h".into(), backoff: Backoff::Fixed { delay_ms: 5000 }, ..NewJob::default() }
 }
@@ -266,7 +285,14 @@ pub(crate) fn message(result: Result<(), crate::Invalid>) -> String {
 
 /// A claim of one job for worker "w1".
 pub(crate) fn claim_of(queues: &[Name], handlers: &[Name]) -> Claim {
-    Claim { worker: "w1".into(), queues: queues.into(), handlers: handlers.into(), max_jobs: 1, lease_ms: 30_000 }
+    Claim {
+        worker: "w1".into(),
+        queues: queues.into(),
+        handlers: handlers.into(),
+        max_jobs: 1,
+        lease_ms: 30_000,
+        round_robin: false,
+    }
 }
 
 #[test]

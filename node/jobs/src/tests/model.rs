@@ -273,7 +273,15 @@ impl Model {
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
             Op::Requeue(requeue) => Reply::Retried(self.requeue(requeue)),
-            Op::Delete(_) | Op::BulkStep(_) | Op::SubmitChecked(_) | Op::Resume(_) | Op::SetScheduleWith(_) => {
+            Op::Delete(_)
+            | Op::ClaimInTurn(_)
+            | Op::Owned(_)
+            | Op::SetShare(_)
+            | Op::Free(_)
+            | Op::BulkStep(_)
+            | Op::SubmitChecked(_)
+            | Op::Resume(_)
+            | Op::SetScheduleWith(_) => {
                 unreachable!("not among the random operations")
             }
             // A purge deletes records in storage, and outdates what was read before.
@@ -418,7 +426,11 @@ impl Model {
         (id, self.state_changed(id))
     }
 
-    fn claim(&mut self, index: u64, Claim { worker, queues, handlers, max_jobs, lease_ms }: &Claim) -> Vec<ClaimedJob> {
+    fn claim(
+        &mut self,
+        index: u64,
+        Claim { worker, queues, handlers, max_jobs, lease_ms, .. }: &Claim,
+    ) -> Vec<ClaimedJob> {
         let (mut claimed, mut bytes) = (Vec::new(), 0);
         while claimed.len() < *max_jobs as usize {
             let fits = |row: &&Row| {

@@ -127,6 +127,7 @@ fn a_result_is_kept_until_the_last_child_has_finished_although_the_parent_is_del
         assert_eq!(child.parents, [completed(parent.job, "rows")]);
         log.ack(Lease { job: child.id, token: child.token }, "").unwrap();
     }
+    log.write_all();
     assert_eq!((log.jobs().kept_results().count(), log.jobs().live_bytes()), (0, 0));
 }
 

@@ -133,7 +133,7 @@ fn action() -> impl Strategy<Value = Action> {
     let handlers = prop_oneof![Just(vec!["f".into(), "g".into()]), words(&["f", "g", "none"])];
     let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms()).prop_map(
         |(worker, queues, handlers, max_jobs, lease_ms)| {
-            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms })
+            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms, round_robin: false })
         },
     );
     let register = (worker(), 0..3_u32, prop::bool::weighted(0.1)).prop_map(|(worker, gpus, stopping)| {

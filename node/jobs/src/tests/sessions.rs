@@ -8,7 +8,14 @@ fn submit() -> Op {
 }
 
 fn claim(max_jobs: u32) -> Op {
-    Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers: vec!["h".into()], max_jobs, lease_ms: 30_000 })
+    Op::Claim(Claim {
+        worker: "w".into(),
+        queues: vec![],
+        handlers: vec!["h".into()],
+        max_jobs,
+        lease_ms: 30_000,
+        round_robin: false,
+    })
 }
 
 fn expired(session: SessionId) -> Reply {

@@ -46,13 +46,10 @@ impl Tables {
         Job::decode(&self.jobs[&id]).expect("written by encode")
     }
 
-    /// A job with its payload.
+    /// A job with its payload and its texts.
     pub(crate) fn whole(&self, job: &Job) -> Job {
-        if job.absent_bytes == 0 {
-            job.clone()
-        } else {
-            job.with_payload_of(&self.stored(job.id)).expect("it was written")
-        }
+        let job = if job.lacks_notes() { job.clone().with_notes_of(&self.stored(job.id)) } else { job.clone() };
+        if job.absent_bytes == 0 { job } else { job.with_payload_of(&self.stored(job.id)).expect("it was written") }
     }
 
     pub(crate) fn with_payloads(&self, mut answers: Vec<Answer<Reply>>) -> Vec<Answer<Reply>> {

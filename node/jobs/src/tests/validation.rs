@@ -7,7 +7,8 @@ use crate::DecodeError;
 fn operations_on_leases_have_limits() {
     let claim = |handlers: &[&str], max_jobs, lease_ms| {
         let handlers = handlers.iter().map(|&handler| handler.into()).collect();
-        Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers, max_jobs, lease_ms }).validate()
+        Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers, max_jobs, lease_ms, round_robin: false })
+            .validate()
     };
     assert_eq!(claim(&["h"], 1, 30_000), Ok(()));
     assert_eq!(message(claim(&[], 1, 30_000)), "list of handlers is empty, at least one is needed");
@@ -36,7 +37,14 @@ fn a_decoded_command_equals_the_encoded_one() {
         Op::Submit(Submit {
             jobs: vec![NewJob { payload: Bytes::from_static(b"\x00in"), ..keyed("k") }, NewJob::default()],
         }),
-        Op::Claim(Claim { worker: "w".into(), queues: vec!["q".into()], handlers: vec![], max_jobs: 3, lease_ms: 4 }),
+        Op::Claim(Claim {
+            worker: "w".into(),
+            queues: vec!["q".into()],
+            handlers: vec![],
+            max_jobs: 3,
+            lease_ms: 4,
+            round_robin: false,
+        }),
         Op::Heartbeat(Heartbeat { leases: vec![Lease { job: job_id, token }], lease_ms: 5 }),
         Op::Ack(Acks { acks: vec![Ack { job: job_id, token, result: Bytes::from_static(b"out") }] }),
         Op::Fail(Failures {
@@ -114,8 +122,14 @@ fn state_names_can_be_parsed() {
 /// A token is the index of its claim. If one entry could release a job and claim it again, two leases would have the same token.
 #[test]
 fn a_claim_never_follows_a_failure_in_the_same_entry() {
-    let claim =
-        Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers: vec!["h".into()], max_jobs: 1, lease_ms: 1 });
+    let claim = Op::Claim(Claim {
+        worker: "w".into(),
+        queues: vec![],
+        handlers: vec!["h".into()],
+        max_jobs: 1,
+        lease_ms: 1,
+        round_robin: false,
+    });
     let failure = Failure {
         job: JobId(1),
         token: LeaseToken(1),

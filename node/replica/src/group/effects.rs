@@ -29,9 +29,9 @@ pub enum Refused {
     /// The disks of these nodes are low on space, and the operation would add data.
     #[error("{}", low_disks(.0, NodeId::to_string))]
     LowDisks(Vec<(NodeId, DiskSpace)>),
-    /// A member is at the limit of its memory, and the operation would add data.
-    #[error("{}", .0.describe(.0.node))]
-    NoMemory(MemoryUse),
+    /// A member is at the limit of its memory, and the operation would add data. The text says who holds the most.
+    #[error("{}", .0.describe(.0.node, .1.as_deref()))]
+    NoMemory(MemoryUse, Option<String>),
     /// A limit of the service is reached.
     #[error("{0}")]
     Full(String),

@@ -7,6 +7,10 @@ use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Raft};
 
+/// What the state keeps within its own bounds counts for at most one part in so many of the limit. No user can free it, so it
+/// must not be able to stop a group for good.
+pub(super) const OVERHEAD_SHARE: u64 = 4;
+
 /// The memory that a group takes, and the limit of its smallest member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUse {
@@ -21,11 +25,14 @@ impl MemoryUse {
         u128::from(self.bytes) * 100 >= u128::from(self.limit) * u128::from(percent)
     }
 
-    /// Describes it with the name of the node.
+    /// Describes it with the name of the node, and with who holds the most.
     #[must_use]
-    pub fn describe(&self, node: impl std::fmt::Display) -> String {
+    pub fn describe(&self, node: impl std::fmt::Display, holder: Option<&str>) -> String {
         let [mb, limit] = [self.bytes, self.limit].map(|bytes| bytes as f64 / 1e6);
-        format!("jobs and keys take {mb:.1} MB of memory, the limit by the memory budget of {node} is {limit:.1} MB")
+        let holder = holder.map(|holder| format!("; {holder}")).unwrap_or_default();
+        format!(
+            "jobs and keys take {mb:.1} MB of memory, the limit by the memory budget of {node} is {limit:.1} MB{holder}"
+        )
     }
 }
 

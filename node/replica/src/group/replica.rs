@@ -39,7 +39,7 @@ use super::{
     log_time::LogTime,
     long_poll::LongPolls,
     membership,
-    memory::{MemoryLimits, MemoryUse},
+    memory::{MemoryLimits, MemoryUse, OVERHEAD_SHARE},
     outage::Outage,
     reads::Reads,
 };
@@ -183,24 +183,36 @@ impl<S: Founded> Replica<S> {
     #[must_use]
     pub fn memory_use(&self) -> MemoryUse {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
-        let bytes = self.machine.service().memory_bytes() + self.retention.counted_bytes(&self.raft);
+        let bytes = self.machine.service().memory_bytes()
+            + self.overhead_bytes(limit)
+            + self.retention.counted_bytes(&self.raft);
         MemoryUse { bytes, limit, node }
+    }
+
+    fn overhead_bytes(&self, limit: u64) -> u64 {
+        self.machine.overhead_bytes().min(limit / OVERHEAD_SHARE)
     }
 
     /// The memory that the state leaves.
     fn free_bytes(&self) -> u64 {
-        self.memory_limits.smallest(&self.raft).0.saturating_sub(self.machine.service().memory_bytes())
+        let (limit, _) = self.memory_limits.smallest(&self.raft);
+        limit.saturating_sub(self.machine.service().memory_bytes() + self.overhead_bytes(limit))
     }
 
     /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
     #[must_use]
     pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
-        let state = self.machine.service().memory_before(op, limit)?;
+        let overhead = self.overhead_bytes(limit);
+        let state = overhead + self.machine.service().memory_before(op, limit - overhead)?;
         let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
         let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
         let log = self.retention.counted_bytes(&self.raft) + coming as u64 + proposed();
-        (state + log >= limit).then(|| MemoryUse { bytes: self.machine.service().memory_bytes() + log, limit, node })
+        (state + log >= limit).then(|| MemoryUse {
+            bytes: self.machine.service().memory_bytes() + overhead + log,
+            limit,
+            node,
+        })
     }
 
     /// A voter that is low on disk space, if this leader refuses new work because no majority has room.

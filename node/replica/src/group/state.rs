@@ -273,7 +273,7 @@ impl State {
     /// The lock that the sender of a submit must hold, and its token.
     fn fence(&self, op: &raftdeck_jobs::Op, at: At) -> Option<(String, i64)> {
         let (raftdeck_jobs::Op::SubmitWith(submit)
-        | raftdeck_jobs::Op::SubmitChecked(SubmitChecked { submit, lock: None, .. })) = op
+        | raftdeck_jobs::Op::SubmitChecked(SubmitChecked { submit, lock: None, .. })) = op.unowned()
         else {
             return None;
         };
@@ -359,20 +359,42 @@ impl Service for State {
         self.jobs.live_bytes() + self.keys.memory_bytes()
     }
 
+    fn overhead_bytes(&self) -> u64 {
+        // The placement table has one short row for each group.
+        let Self { jobs, keys, users, placement: _ } = self;
+        jobs.bounded_bytes() + keys.overhead_bytes() + users.memory_bytes()
+    }
+
+    fn largest_holder(&self) -> Option<String> {
+        let of_keys = self.keys.memory_bytes();
+        if of_keys > self.jobs.live_bytes() {
+            return Some(format!("keys and their history hold {:.1} MB", of_keys as f64 / 1e6));
+        }
+        self.jobs.largest_holder()
+    }
+
+    fn unfair_use(&self, op: &Op, limit: u64) -> Option<String> {
+        self.jobs.unfair_use(op.as_jobs()?, limit)
+    }
+
     fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
-        let (jobs, keys) = (self.jobs.live_bytes(), self.keys.memory_bytes());
+        let jobs = || self.jobs.live_bytes();
+        let keys = self.keys.memory_bytes();
         let reserve = limit / RESERVE_SHARE;
         let with = |own: u64, other: u64| own + other.min(limit - reserve);
         match op {
             // The jobs of a full cluster must still be able to finish.
             Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
-                Some(with(jobs, keys).saturating_sub(reserve))
+                Some(with(jobs(), keys).saturating_sub(reserve))
             }
-            Op::Jobs(op) if op.adds_data() => Some(with(jobs, keys)),
+            Op::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
+                Some(with(jobs(), keys).saturating_sub(reserve))
+            }
+            Op::Jobs(op) if op.adds_data() => Some(with(jobs(), keys)),
             Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
-                matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs, keys))
+                matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs(), keys))
             }
-            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => Some(with(keys, jobs)),
+            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => Some(with(keys, jobs())),
             _ => None,
         }
     }

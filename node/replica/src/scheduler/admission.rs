@@ -153,6 +153,10 @@ impl Gates {
 }
 
 fn propose(cx: &mut Context, ticket: Ticket, Proposal { op, session, wait, user }: Proposal<Op>) {
+    let op = match op {
+        Op::Jobs(op) => op.for_log(user.as_deref(), |feature| cx.replica.can_write(feature)).into(),
+        other => other,
+    };
     if let Err(refused) = cx.settings.guard.check(&cx.replica, &op, user.as_deref()) {
         return cx.respond(ticket, Err(refused));
     }

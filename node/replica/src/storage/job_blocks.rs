@@ -147,7 +147,7 @@ mod tests {
 
     fn claim(max_jobs: u32) -> Op {
         let (worker, handlers) = ("w".into(), vec!["h".into()]);
-        Op::Claim(Claim { worker, queues: Vec::new(), handlers, max_jobs, lease_ms: 1_000 })
+        Op::Claim(Claim { worker, queues: Vec::new(), handlers, max_jobs, lease_ms: 1_000, round_robin: false })
     }
 
     #[test]

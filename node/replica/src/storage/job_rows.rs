@@ -55,10 +55,23 @@ pub(super) fn head(job: &Job) -> Vec<u8> {
     [&[HEAD], &job.encode_head()[..]].concat()
 }
 
-/// Completes a job whose payload is absent from what was written of it before.
-pub(super) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
-    if job.absent_bytes == 0 {
+/// Completes a job whose texts are absent from what was written of it before.
+pub(super) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
+    if !job.lacks_notes() {
         return Ok(Cow::Borrowed(job));
+    }
+    let id = vec![Value::Integer(job.id.0.cast_signed())];
+    match read_with(db, "select record, crc from live where id = ?", id, read_job)?.pop() {
+        Some(stored) if !stored.lacks_notes() => Ok(Cow::Owned(job.clone().with_notes_of(&stored))),
+        _ => Err(damaged(format!("the error and the history of job {} are missing", job.id))),
+    }
+}
+
+/// As [`with_notes`], also for an absent payload.
+pub(super) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
+    let job = with_notes(db, job)?;
+    if job.absent_bytes == 0 {
+        return Ok(job);
     }
     let id = || vec![Value::Integer(job.id.0.cast_signed())];
     let apart = match job.payload_bytes() {
@@ -78,7 +91,7 @@ pub(super) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>
 /// Reads the columns `record` and `crc`, and the payload of a head.
 pub(super) fn read_whole(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
     let job = read_job(row)?;
-    if job.absent_bytes == 0 { Ok(job) } else { whole(conn, &job).map(Cow::into_owned) }
+    if job.absent_bytes == 0 && !job.lacks_notes() { Ok(job) } else { whole(conn, &job).map(Cow::into_owned) }
 }
 
 /// Reads the columns `record` and `crc`.

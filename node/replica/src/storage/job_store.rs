@@ -3,6 +3,8 @@
 //! A record is a blob with a checksum (`job_rows`). Finished jobs also have the columns by which lists are filtered. Finished jobs
 //! that were deleted (see `deletion`) are still counted, so that a check notices if another one is missing.
 
+use std::borrow::Cow;
+
 use raftdeck_jobs::{Job, JobId, JobRecords, JobState, LiveSummary, Withdrawn, limits::PAYLOAD_ROW_BYTES_MIN};
 use raftdeck_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
@@ -44,7 +46,7 @@ pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     deletion::make_tables(tx)
 }
 
-/// A job whose payload is corrupt is written without it, and stays unreadable until it is repaired or deleted.
+/// A job whose stored payload or texts are corrupt is written without them, and stays unreadable until it is repaired or deleted.
 pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
@@ -83,6 +85,11 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
     let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
+        let job = match job_rows::with_notes(tx, job) {
+            Err(error) if error.is_damage() => Cow::Borrowed(&**job),
+            completed => completed?,
+        };
+        let job = &*job;
         let is_apart = if job.payload_bytes() < PAYLOAD_ROW_BYTES_MIN {
             false
         } else if job.state.is_final() {

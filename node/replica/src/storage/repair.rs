@@ -6,6 +6,7 @@
 //! | what is corrupt | the proof |
 //! |---|---|
 //! | the payload of a job | the digest in the job's record |
+//! | the texts of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
 //! | the record of a finished job | its digest in the table `finish_order` |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
 
@@ -127,7 +128,8 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     let error = StorageError::sqlite(STATE);
     let tx = Transaction::begin(conn).map_err(&error)?;
     let verified = match &remains.job {
-        Some(job) => job.with_payload(copy.payload),
+        Some(job) if job.lacks_notes() && copy.event_count() < job.event_count() => None,
+        Some(job) => job.clone().with_notes_of(&copy).with_payload(copy.payload),
         None => is_same_version(&tx, &remains, &copy)?.then_some(copy),
     };
     let Some(job) = verified else { return Ok(Verdict::Corrupt) };

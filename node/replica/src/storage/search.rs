@@ -150,7 +150,17 @@ impl Step<'_> {
         if lacks_text && self.query.needs_payload() {
             return SKIPPED;
         }
-        let job = self.excerpt.job(id).expect("an excerpt has the jobs that it lists");
+        let mut job = self.excerpt.job(id).expect("an excerpt has the jobs that it lists");
+        if job.lacks_notes() && self.query.may_match(job.state, &job.queue, &job.handler) {
+            let sql =
+                "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1";
+            // Without a row, the job has finished and was deleted since the excerpt.
+            let Some(stored) = read_with(self.conn, sql, vec![Value::Integer(row_id(id))], read_job)?.pop() else {
+                return SKIPPED;
+            };
+            self.bytes += stored.head_bytes();
+            job = Job::clone(&job).with_notes_of(&stored).into();
+        }
         if self.matches(&job, lacks_text)? { Ok(found(&job)) } else { SKIPPED }
     }
 

@@ -162,7 +162,11 @@ impl Across {
                 let (at, handler, max_jobs) =
                     if self.rng.random_bool(0.7) { (home, PARENT, 1) } else { (at, ANY_HANDLER, 8) };
                 let (worker, queues, handlers) = (PARENT.into(), vec![PARENT.into()], vec![handler.into()]);
-                (at, Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 1_000 }), Purpose::Other)
+                (
+                    at,
+                    Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 1_000, round_robin: false }),
+                    Purpose::Other,
+                )
             }
             (14..16, Some(job)) => {
                 let child = self.cancelled.pop_last().filter(|_| self.rng.random_bool(0.5));

@@ -9,9 +9,9 @@ use std::{
 };
 
 use raftdeck_jobs::{
-    ChangeJob, ChangeSchedule, Claim, Condition, Heartbeat, HistoryKind, IfExists, IfFailed, Job, JobChange, JobId,
-    JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply, ScheduleChange, SendEvent,
-    SetLimits, Submit, SubmitWith, Unique, Until,
+    ChangeJob, ChangeSchedule, Claim, Condition, Free, FreeCursor, Heartbeat, HistoryKind, Holding, IfExists, IfFailed,
+    Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply,
+    ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, SubmitWith, Unique, Until,
 };
 use raftdeck_machine::SessionOwner;
 use raftdeck_raft::NodeId;
@@ -32,6 +32,9 @@ const USERS: [&str; 2] = ["ann", "bob"];
 
 /// The highest limit that it sets for the running jobs of its queue.
 const RUNNING_MAX: u32 = 4;
+
+/// The highest share of jobs that it sets. Only the first user submits, and only once it has a share.
+const SHARE_MAX: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Features {
@@ -80,12 +83,13 @@ impl Features {
             let lease = job.lease.as_ref().filter(|lease| lease.worker.starts_with(USERS[0]))?;
             Some(Lease { job: job.id, token: lease.token })
         });
+        let round_robin = rng.random_bool(0.5);
         let claim = |worker| {
             let (queues, handlers) = (vec![OWN.into()], vec![OWN.into()]);
-            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500 })
+            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500, round_robin })
         };
         let is_limited = jobs.queue_limits(OWN) != QueueLimits::default();
-        let op = match (if is_limited { rng.random_range(0..22) } else { 0 }, own().choose(rng)) {
+        let op = match (if is_limited { rng.random_range(0..26) } else { 0 }, own().choose(rng)) {
             (0, _) => {
                 let limits = QueueLimits { running: Some(rng.random_range(2..=RUNNING_MAX)), ..QueueLimits::default() };
                 Op::SetLimits(SetLimits { queue: OWN.into(), limits })
@@ -119,6 +123,18 @@ impl Features {
                 let handler =
                     format!("{UNDECLARED}-{}", if rng.random_bool(0.5) { "known" } else { "mistyped" }).into();
                 Op::Submit(Submit { jobs: vec![NewJob { handler, queue: UNDECLARED.into(), ..NewJob::default() }] })
+            }
+            (22..25, parent) if jobs.share(USERS[0]).jobs.is_some() => {
+                return (Op::SubmitWith(submit(parent.as_deref(), rng)), Some(USERS[0]));
+            }
+            (25, _) if rng.random_bool(0.7) => {
+                let from =
+                    if rng.random_bool(0.2) { FreeCursor::default() } else { FreeCursor::JobsBefore(JobId(u64::MAX)) };
+                Op::Free(Free { user: USERS[0].into(), terminates_jobs: true, from })
+            }
+            (22..26, _) => {
+                let share = Share { memory_bytes: None, jobs: Some(rng.random_range(1..=SHARE_MAX)) };
+                Op::SetShare(SetShare { user: USERS[0].into(), share })
             }
             _ => self.draw_for_schedule(jobs, rng),
         };
@@ -191,6 +207,7 @@ impl Features {
         let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
         let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let live = Vec::from_iter(jobs.live());
+        check_share(jobs, &live)?;
         for job in &live {
             let law = |law, holds: bool| if holds { Ok(()) } else { Err((law, job.id)) };
             let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
@@ -237,6 +254,21 @@ impl Features {
         }
         Ok(())
     }
+}
+
+fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'static str, JobId)> {
+    let own = Vec::from_iter(live.iter().filter(|job| job.options.owner().is_some_and(|owner| owner == USERS[0])));
+    let newest = own.last().map_or(JobId(0), |job| job.id);
+    if jobs.usage(USERS[0]).of(Holding::Jobs).count != own.len() as u64 {
+        return Err(("a user is charged for exactly its live jobs", newest));
+    }
+    // Only the leader checks a retry against the share, without those in flight.
+    let is_new =
+        |job: &Job| job.history_dropped == 0 && job.history.iter().all(|event| event.what != HistoryKind::Retried);
+    if own.iter().filter(|job| is_new(job)).count() as u64 > SHARE_MAX {
+        return Err(("a user submits no more jobs than its share", newest));
+    }
+    Ok(())
 }
 
 /// A few jobs with the same option.

@@ -160,6 +160,7 @@ impl Workload {
                 handlers: vec!["echo".into()],
                 max_jobs: rng.random_range(1..4),
                 lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
+                round_robin: false,
             }),
             (6..9, Some((job, token))) => {
                 Op::Ack(Acks { acks: vec![Ack { job, token, result: job.to_string().into() }] })
@@ -180,7 +181,8 @@ impl Workload {
                 failures: vec![Failure {
                     job,
                     token,
-                    error: "random failure".into(),
+                    // A long error leaves memory.
+                    error: "random failure. ".repeat(1 + job.0 as usize % 2 * 10),
                     retry_after_ms: Some(100),
                     non_retryable: false,
                 }],

@@ -111,7 +111,14 @@ impl Simulated {
             }
             Request::Claim(who, lease_ms) => {
                 let (worker, handlers) = (who.as_str().into(), vec!["echo".into()]);
-                let claim = Op::Claim(Claim { worker, queues: vec![], handlers, max_jobs: 1, lease_ms: *lease_ms });
+                let claim = Op::Claim(Claim {
+                    worker,
+                    queues: vec![],
+                    handlers,
+                    max_jobs: 1,
+                    lease_ms: *lease_ms,
+                    round_robin: false,
+                });
                 let claimed_by = self.cluster.request(node, claim)?;
                 self.workers.insert(who.clone(), Worker { claimed_by, lease: None });
                 return Ok(());

@@ -63,7 +63,7 @@ pub(super) fn details(kind: &EntryKind) -> Vec<String> {
 }
 
 fn jobs(op: &Op) -> Vec<String> {
-    use raftdeck_jobs::Op::{Ack, Fail, Heartbeat, Submit, SubmitChecked, SubmitWith};
+    use raftdeck_jobs::Op::{Ack, Fail, Heartbeat, Owned, Submit, SubmitChecked, SubmitWith};
     let new = |NewJob { handler, queue, priority, payload, .. }: &NewJob| {
         format!("  handler {handler}, queue {queue}, priority {priority}, payload of {} bytes", payload.len())
     };
@@ -71,6 +71,7 @@ fn jobs(op: &Op) -> Vec<String> {
         Op::Jobs(Submit(submit)) => submit.jobs.iter().map(new).collect(),
         Op::Jobs(SubmitWith(submit)) => submit.jobs.iter().map(|(job, _)| new(job)).collect(),
         Op::Jobs(SubmitChecked(checked)) => checked.submit.jobs.iter().map(|(job, _)| new(job)).collect(),
+        Op::Jobs(Owned(owned)) => owned.op.new_jobs().map(new).collect(),
         Op::Jobs(Ack(all)) => {
             all.acks.iter().map(|ack| format!("  job {}, result of {} bytes", ack.job.0, ack.result.len())).collect()
         }

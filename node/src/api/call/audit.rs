@@ -3,7 +3,7 @@
 use raftdeck_host::clock::wall_ms;
 use raftdeck_shared::{
     describe::describe,
-    wire::{BulkAction, Observation, OperatorRequest, observation::What, operator_request::Request},
+    wire::{BulkAction, Observation, OperatorRequest, ShareChange, observation::What, operator_request::Request},
 };
 use tonic::{Code, Status};
 use tracing::info;
@@ -25,6 +25,11 @@ pub(crate) fn record<T>(
 /// Records the start or the end of a bulk action.
 pub(crate) fn record_bulk(context: &NodeContext, caller: &Caller, bulk: BulkAction) {
     write(context, caller, OperatorRequest { bulk: Some(bulk), ..OperatorRequest::default() });
+}
+
+/// Records a change of a share before it is proposed, so that a caller that leaves cannot keep it out of the log.
+pub(crate) fn record_share(context: &NodeContext, caller: &Caller, share: ShareChange) {
+    write(context, caller, OperatorRequest { share: Some(share), ..OperatorRequest::default() });
 }
 
 fn write(context: &NodeContext, caller: &Caller, asked: OperatorRequest) {

@@ -29,7 +29,7 @@ use crate::{
     handle::{Control, Proposal, RequestError},
 };
 
-pub(super) use self::audit::{record, record_bulk};
+pub(super) use self::audit::{record, record_bulk, record_share};
 
 /// Time limit of a change, after which its outcome is unknown. The caller's own deadline may be shorter.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);

@@ -59,10 +59,10 @@ fn status(context: &NodeContext, error: &RequestError) -> Status {
         RequestError::Refused(Refused::LowDisks(disks)) => {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))
         }
-        RequestError::Refused(Refused::NoMemory(used)) => {
+        RequestError::Refused(Refused::NoMemory(used, holder)) => {
             let group =
                 if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
-            Status::resource_exhausted(group + &used.describe(book.name_of(used.node)))
+            Status::resource_exhausted(group + &used.describe(book.name_of(used.node), holder.as_deref()))
         }
         RequestError::Refused(Refused::Overloaded { .. } | Refused::Full { .. }) | RequestError::QueueFull => {
             Status::resource_exhausted(error.to_string())

@@ -46,7 +46,7 @@ pub(crate) async fn execute(
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),
         Ok(reply) => panic!("not the reply to an operation on keys: {reply:?}"),
         // The limit is in the log of this node, see `etcd::compaction`. Clients know the error by its text.
-        Err(RequestError::Refused(Refused::Full(_) | Refused::LowDisks(_) | Refused::NoMemory(_))) => {
+        Err(RequestError::Refused(Refused::Full(_) | Refused::LowDisks(_) | Refused::NoMemory(..))) => {
             Ok(Ok(Reply { revision: 0, outcome: Err(Refusal::NoSpace) }))
         }
         Err(error) => Err(error),

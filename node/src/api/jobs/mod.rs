@@ -28,6 +28,7 @@ mod routing;
 mod rpc;
 mod schedules;
 mod search;
+mod shares;
 pub(super) mod stream;
 mod waiters;
 mod workers;
@@ -41,6 +42,7 @@ pub(super) use self::{
     across::{forward::Forwarder, outbox::receive},
     bulk::BulkService,
     rpc::JobsService,
+    shares::SharesService,
 };
 use self::{
     across::{outbox::Outbox, trim},

@@ -148,13 +148,15 @@ impl Serve for wire::ClaimRequest {
 
     fn into_op(self) -> Result<Op, Status> {
         let names = |names: Vec<String>| names.into_iter().map(Name::from).collect();
-        let wire::ClaimRequest { worker, queues, handlers, max_jobs, lease_ms, wait_ms: _, session: _ } = self;
+        let wire::ClaimRequest { worker, queues, handlers, max_jobs, lease_ms, wait_ms: _, session: _, round_robin } =
+            self;
         Ok(Op::Claim(Claim {
             worker: worker.into(),
             queues: names(queues),
             handlers: names(handlers),
             max_jobs,
             lease_ms,
+            round_robin,
         }))
     }
 

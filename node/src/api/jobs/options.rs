@@ -124,6 +124,6 @@ pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
             Status::out_of_range(text)
         }
         SubmitRefusal::Outdated { .. } => Status::aborted(text),
-        SubmitRefusal::QueueFull { .. } => Status::resource_exhausted(text),
+        SubmitRefusal::QueueFull { .. } | SubmitRefusal::BeyondShare(_) => Status::resource_exhausted(text),
     }
 }

@@ -27,6 +27,7 @@ fn operations() -> Vec<Op> {
         handlers: vec!["h".into()],
         max_jobs: 1,
         lease_ms: 60_000,
+        round_robin: false,
     };
     let after = JobOption::After { job: JobId(1), if_failed: Default::default() };
     // A signal is stored only if one entry cannot bring it to all children.
@@ -78,6 +79,33 @@ fn operations() -> Vec<Op> {
     jobs.into_iter().map(Op::from).chain(keys.map(Op::from)).chain(others).collect()
 }
 
+/// Operations for the tables of shares, charges, rotations and sweeps.
+fn operations_of_teams() -> [JobOp; 4] {
+    let job = |number: u32| {
+        let key = raftdeck_jobs::Name::from(number.to_string());
+        let unique =
+            Unique { key: key.clone(), until: Until::Time { period_ms: 60_000 }, if_exists: IfExists::default() };
+        (NewJob { handler: "h".into(), ..NewJob::default() }, vec![JobOption::Unique(unique), JobOption::Key(key)])
+    };
+    let submit = JobOp::SubmitWith(SubmitWith { jobs: (0..raftdeck_jobs::limits::STEP_MOVES_MAX).map(job).collect() });
+    let handlers = vec!["h".into()];
+    let limits = QueueLimits { running_per_key: Some(2), ..QueueLimits::default() };
+    let share = raftdeck_jobs::Share { memory_bytes: None, jobs: Some(1) };
+    [
+        submit.for_log(Some("u"), |_| true),
+        JobOp::ClaimInTurn(Claim {
+            worker: "w".into(),
+            queues: Vec::new(),
+            handlers,
+            max_jobs: 1,
+            lease_ms: 60_000,
+            round_robin: true,
+        }),
+        JobOp::SetLimits(SetLimits { queue: "default".into(), limits }),
+        JobOp::SetShare(raftdeck_jobs::SetShare { user: "u".into(), share }),
+    ]
+}
+
 #[test]
 fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let mut machine = Machine::new();
@@ -120,6 +148,9 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
     machine.apply(machine.applied() + 1, &Command::of(0, Op::Upgrade(LogFormat::NEWEST), None));
+    for op in operations_of_teams() {
+        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+    }
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);
     }

@@ -83,7 +83,10 @@ impl<S: Founded> Replica<S> {
             return Some(Err(refused));
         }
         if let Some(used) = self.lacks_memory(op, || proposals.iter().map(|p| p.weight_bytes as u64).sum()) {
-            return Some(Err(Refused::NoMemory(used)));
+            return Some(Err(Refused::NoMemory(used, self.machine.service().largest_holder())));
+        }
+        if let Some(why) = self.machine.service().unfair_use(op, self.memory_limits.smallest(&self.raft).0) {
+            return Some(Err(Refused::Full(why)));
         }
         let proposed = proposals.iter().flat_map(|proposal| &proposal.polls);
         let in_flight = || self.long_polls.in_flight().chain(proposed.clone());
@@ -143,6 +146,15 @@ impl<S: Founded> Replica<S> {
             self.older_member(Feature::SteadyTime.since())
         } else {
             self.formats.unconfirmed(&self.raft, Feature::SteadyTime.since())
+        }
+    }
+
+    /// Whether all nodes read entries with this feature.
+    pub(crate) fn can_write(&self, feature: Feature) -> bool {
+        if self.machine.format().has(feature) {
+            self.older_member(feature.since()).is_none()
+        } else {
+            self.formats.unconfirmed(&self.raft, feature.since()).is_none()
         }
     }
 

@@ -90,7 +90,14 @@ impl Client {
             let (queues, handlers) = (vec![WORK.into()], vec![HANDLER.into()]);
             self.ask(
                 group,
-                Op::Claim(Claim { worker: "w".into(), queues, handlers, max_jobs: 10, lease_ms: LEASE_MS }),
+                Op::Claim(Claim {
+                    worker: "w".into(),
+                    queues,
+                    handlers,
+                    max_jobs: 10,
+                    lease_ms: LEASE_MS,
+                    round_robin: false,
+                }),
             )?;
         }
         Ok(self.to_run.is_empty())
@@ -123,7 +130,8 @@ impl Client {
         let reply = match answer {
             Some(Ok(applied)) => applied.reply,
             Some(Err(
-                refused @ (Refused::NoMemory(_) | Refused::LowDisks(_) | Refused::Full(_) | Refused::Overloaded { .. }),
+                refused
+                @ (Refused::NoMemory(..) | Refused::LowDisks(_) | Refused::Full(_) | Refused::Overloaded { .. }),
             )) => {
                 return Err(Violation::NotServed(format!("a request was refused: {refused}")));
             }

@@ -227,6 +227,9 @@ impl Leader {
                         Prospect::Refused
                     }
                     op if !op.required_handlers().all(is_known) => Prospect::Refused,
+                    op if proposal.user.as_ref().is_some_and(|user| state.jobs.refusal_for(user, op).is_some()) => {
+                        Prospect::Refused
+                    }
                     op if state.jobs.would_refuse(op, &parents, at) => Prospect::Refused,
                     op if !has_lock && state.fenced(op, at).is_some() => Prospect::Refused,
                     _ => Prospect::Ready,

@@ -1,0 +1,86 @@
+//! Brings new limits to the ordering keys of a queue in steps, by name, because there may be millions.
+//!
+//! A key that the sweep has not reached keeps its earlier limits. Those are persisted, so a node that restarts opens the same jobs.
+
+use std::collections::BTreeSet;
+
+use raftdeck_machine::{Feature, Table};
+use raftdeck_types::{Name, scoped};
+
+use super::{
+    Jobs,
+    ledger::Holding,
+    queue_limits::{Limited, QueueLimits, Starts},
+};
+
+#[derive(Clone, Debug)]
+pub(crate) struct SweepTable;
+
+impl Table for SweepTable {
+    const NAME: &'static str = "limit_sweeps";
+    /// The queue.
+    type Key = Name;
+    /// Each with the limits of the lines after that name, in order. There are several if the limits change during a sweep.
+    type Value = Vec<(Name, QueueLimits)>;
+}
+
+impl Limited {
+    /// The limits that hold for one line of a queue.
+    pub(super) fn of_line(&self, queue: &Name, line: &Name) -> QueueLimits {
+        let earlier = self.sweeps.get(queue).and_then(|ranges| ranges.iter().rfind(|(after, _)| after < line));
+        earlier.map(|(_, limits)| limits).or_else(|| self.of(queue)).copied().unwrap_or_default()
+    }
+}
+
+impl Jobs {
+    /// Takes the first step, unless the change of the limits concerns no key.
+    pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits) {
+        let now = self.queue_limits(queue);
+        let has_rate = before.rate_per_key.or(now.rate_per_key).is_some();
+        if !has_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
+            return;
+        }
+        let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
+        ranges.insert(0, (scoped(queue, ""), before));
+        let most = if self.format.has(Feature::FairSteps) { self.moves_left(0) as usize } else { usize::MAX };
+        self.sweep(queue, ranges, most);
+    }
+
+    /// Divides one step among the queues that are being swept.
+    pub(crate) fn continue_sweeps(&mut self) {
+        let most = self.moves_left(0) as usize;
+        let sweeps = self.limited.sweeps.iter().take(most);
+        let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
+        let each = most / sweeps.len().max(1);
+        for (queue, ranges) in sweeps {
+            self.sweep(&queue, ranges, each);
+            self.refresh_room(&queue);
+        }
+    }
+
+    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, most: usize) {
+        let lines = self.lines_to_sweep(queue, &ranges[0].0, most);
+        match lines.last().filter(|_| lines.len() == most) {
+            Some(last) => {
+                ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
+                ranges[0].0 = last.clone();
+                self.limited.sweeps.insert(queue.clone(), ranges);
+            }
+            None => _ = self.limited.sweeps.remove(queue),
+        }
+        for line in lines {
+            self.limited.set_starts(line.clone(), Starts::default());
+            self.ledger.refund(Holding::Rates, &line);
+            self.refresh_line(queue, &line);
+        }
+    }
+
+    /// The next keys of a queue that have jobs or recent starts.
+    fn lines_to_sweep(&self, queue: &Name, after: &Name, most: usize) -> Vec<Name> {
+        let prefix = scoped(queue, "");
+        let is_own = |line: &&Name| line.starts_with(prefix.as_str());
+        let with_jobs = self.lines.after(after).take_while(is_own).take(most);
+        let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(most);
+        BTreeSet::from_iter(with_jobs.chain(with_starts)).into_iter().take(most).cloned().collect()
+    }
+}

@@ -1,0 +1,150 @@
+//! Shares: how much one user may hold in a group, and which requests are refused beyond that.
+//!
+//! A user at its share must still be able to finish its jobs. So what workers need has allowances of its own.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use raftdeck_machine::Table;
+use raftdeck_types::{Name, size};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Jobs,
+    ledger::{Holding, Ledger, Usage, user_of_worker},
+};
+use crate::{JobOption, NewJob, Op, Resume, Unique, Until};
+
+/// Leases, registrations and steps may each take one part in so many beyond a share.
+const ALLOWANCE: u64 = 4;
+
+/// How many kinds of holdings a refusal names.
+const NAMED_MAX: usize = 3;
+
+/// What a user may hold; `None` is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub memory_bytes: Option<u64>,
+    /// Unfinished jobs.
+    pub jobs: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ShareTable;
+
+impl Table for ShareTable {
+    const NAME: &'static str = "shares";
+    type Key = Name;
+    type Value = Share;
+}
+
+impl Usage {
+    /// Such as `user shop holds 9.1 MB of memory (idempotency keys: 35000, jobs: 12)`.
+    pub(super) fn describe(&self, user: &str) -> String {
+        let mut held = Vec::from_iter(Holding::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
+        held.sort_by_key(|holding| Reverse(self.of(*holding).bytes));
+        let parts = held.into_iter().take(NAMED_MAX).map(|kind| format!("{}: {}", kind.as_str(), self.of(kind).count));
+        format!("user {user} holds {} of memory ({})", size::format(self.bytes()), Vec::from_iter(parts).join(", "))
+    }
+}
+
+impl Ledger {
+    /// Why a user may add no data with so many new jobs.
+    pub(crate) fn refusal(&self, user: &str, new_jobs: u64) -> Option<String> {
+        let limit = self.shares.get(user)?.jobs.unwrap_or(u64::MAX);
+        let jobs = self.usage(user).of(Holding::Jobs).count + new_jobs;
+        if new_jobs > 0 && jobs > limit {
+            return Some(format!("user {user} would have {jobs} unfinished jobs, its share is {limit}"));
+        }
+        self.memory_refusal(user, |_, _| true)
+    }
+
+    /// Refuses a user that is at its share of memory, if `is_spent` says the same of its allowance.
+    fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<String> {
+        let share = self.shares.get(user)?.memory_bytes?;
+        let usage = self.usage(user);
+        let is_refused = usage.bytes() >= share && is_spent(&usage, share);
+        is_refused.then(|| format!("{}, its share is {}", usage.describe(user), size::format(share)))
+    }
+}
+
+impl Jobs {
+    pub fn share(&self, user: &str) -> Share {
+        self.ledger.shares.get(user).copied().unwrap_or_default()
+    }
+
+    pub fn usage(&self, user: &str) -> Usage {
+        self.ledger.usage(user)
+    }
+
+    /// The users that have a share or hold anything.
+    pub fn holders(&self) -> BTreeSet<&Name> {
+        let with_share = self.ledger.shares.iter().map(|(user, _)| user);
+        with_share.chain(self.ledger.accounts.iter().map(|(user, _)| user)).collect()
+    }
+
+    /// Why an operation is beyond the share of the user that would pay for it.
+    pub(crate) fn share_refusal(&self, op: &Op) -> Option<String> {
+        if self.ledger.shares.is_empty() {
+            return None;
+        }
+        match op {
+            Op::Owned(owned) => self.refusal_for(&owned.user, &owned.op),
+            Op::Requeue(requeue) | Op::Resume(Resume { requeue, .. }) => {
+                self.ledger.refusal(requeue.job.options.owner()?, 1)
+            }
+            Op::Claim(claim) | Op::ClaimInTurn(claim) => {
+                self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
+                    // An ack cannot be refused, so the results that wait for children are bounded here.
+                    usage.of(Holding::Leases).bytes > share / ALLOWANCE || usage.of(Holding::Results).bytes > share
+                })
+            }
+            Op::Register(register) if register.grows(self) => {
+                self.ledger.memory_refusal(user_of_worker(&register.worker)?, |usage, share| {
+                    usage.of(Holding::Workers).bytes > share / ALLOWANCE
+                })
+            }
+            Op::Report(report) if !report.progress.steps.is_empty() => {
+                let owner = self.live.unpacked(report.lease.job)?.options.owner()?;
+                self.ledger.memory_refusal(owner, |usage, share| {
+                    usage.of(Holding::Jobs).bytes > share.saturating_add(share / ALLOWANCE)
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Why the share of a user has no room for a submit or a schedule. A submit that is only repeated needs none.
+    pub fn refusal_for(&self, user: &str, op: &Op) -> Option<String> {
+        self.ledger.shares.get(user)?;
+        if !op.is_submit() {
+            return self.ledger.refusal(user, 0).filter(|_| op.new_jobs().next().is_some());
+        }
+        let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
+        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0)
+    }
+
+    fn is_repeated(&self, job: &NewJob) -> bool {
+        job.idempotency_key.as_deref().is_some_and(|key| self.keys.table.get(key).is_some())
+    }
+
+    /// Keys outlive their jobs by up to a day. So those of a user without a share get only half of the memory `limit`.
+    pub(crate) fn default_share_refusal(&self, op: &Op, limit: u64) -> Option<String> {
+        let Op::Owned(owned) = op else { return None };
+        let usage = self.usage(&owned.user);
+        let kept_bytes = usage.of(Holding::IdempotencyKeys).bytes + usage.of(Holding::UniqueKeys).bytes;
+        if kept_bytes < limit / 2 || self.share(&owned.user).memory_bytes.is_some() {
+            return None;
+        }
+        let is_period =
+            |option: &JobOption| matches!(option, JobOption::Unique(Unique { until: Until::Time { .. }, .. }));
+        let mut new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
+        let adds_key = new.any(|(job, options)| job.idempotency_key.is_some() || options.iter().any(is_period));
+        adds_key.then(|| {
+            format!(
+                "{}, the limit for the keys of a user without a share is {}",
+                usage.describe(&owned.user),
+                size::format(limit / 2)
+            )
+        })
+    }
+}

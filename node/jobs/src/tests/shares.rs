@@ -1,0 +1,134 @@
+//! What users are charged, and what a share refuses.
+
+use super::*;
+use crate::{Block, Free, FreeCursor, Holding, SetShare, Share, Stored, Usage};
+
+pub(super) fn by(user: &str, mut op: Op) -> Op {
+    op.assign_to(user);
+    op.for_log(Some(user), |_| true)
+}
+
+fn submit(user: &str, jobs: Vec<NewJob>) -> Op {
+    by(user, Op::Submit(Submit { jobs }))
+}
+
+fn with_share(memory_bytes: Option<u64>, jobs: Option<u64>) -> TestLog {
+    let mut log = TestLog::with_steps_of(10);
+    log.apply(Op::SetShare(SetShare { user: "shop".into(), share: Share { memory_bytes, jobs } }));
+    log
+}
+
+fn is_admitted(log: &TestLog, op: &Op) -> bool {
+    log.jobs().admit(op, std::iter::empty()) == Admission::Propose
+}
+
+fn keys_and_periods(user: &str, count: usize) -> Op {
+    let job = |number| {
+        let key = Name::from(format!("{user}-{number}"));
+        let until = Until::Time { period_ms: 60_000 };
+        (keyed(&key), vec![JobOption::Unique(Unique { key, until, if_exists: IfExists::Return })])
+    };
+    by(user, Op::SubmitWith(SubmitWith { jobs: (0..count).map(job).collect() }))
+}
+
+#[test]
+fn a_share_of_jobs_is_exact_and_spares_repeats_and_other_users() {
+    let mut log = with_share(None, Some(2));
+    log.apply(submit("shop", vec![job(), keyed("k")]));
+    let third = submit("shop", vec![in_queue("other")]);
+    assert!(!is_admitted(&log, &third));
+    assert_eq!(log.apply(third.clone()).refusal().unwrap(), "user shop would have 3 unfinished jobs, its share is 2");
+    assert!(is_admitted(&log, &submit("shop", vec![keyed("k")])));
+    assert!(is_admitted(&log, &submit("mail", vec![job()])));
+    log.cancel(JobId(1)).unwrap();
+    assert_eq!(log.apply(third).refusal(), None);
+}
+
+#[test]
+fn a_schedule_stops_at_the_share_of_its_user() {
+    let mut log = with_share(None, Some(2));
+    let schedule = Box::new(every_5s(Overlap::Allow));
+    log.apply(by("shop", SetSchedule { name: "s".into(), schedule, replace: false }.into()));
+    for _ in 0..3 {
+        log.wait(5000).tick();
+    }
+    assert!(log.jobs().schedule_history("s").map(|(_, fire)| fire.as_str()).eq(["submitted", "submitted", "full"]));
+}
+
+#[test]
+fn a_user_at_its_share_can_run_its_jobs_but_not_lease_them_all() {
+    let mut log = with_share(Some(10_000), None);
+    log.apply(submit("shop", vec![job(); 200]));
+    let refusal = log.apply(submit("shop", vec![job()])).refusal().unwrap();
+    assert_eq!(refusal, "user shop holds 16.9 kB of memory (jobs: 200, handlers: 1, queues: 1), its share is 10.0 kB");
+    let claim = by("shop", Op::Claim(Claim { max_jobs: 5, ..claim_of(&[], &["h".into()]) }));
+    assert!(is_admitted(&log, &claim));
+    log.apply(claim.clone());
+    assert!(!is_admitted(&log, &claim));
+}
+
+#[test]
+fn the_keys_of_a_user_without_a_share_get_half_of_the_memory() {
+    let mut log = TestLog::with_steps_of(10);
+    log.apply(keys_and_periods("shop", 100));
+    let is_refused = |user, job, limit| log.jobs().unfair_use(&submit(user, vec![job]), limit).is_some();
+    assert!(is_refused("shop", keyed("new"), 100_000));
+    assert!(!is_refused("shop", keyed("new"), 200_000));
+    assert!(!is_refused("shop", job(), 100_000));
+    assert!(!is_refused("mail", keyed("new"), 100_000));
+    assert!(log.jobs().largest_holder().unwrap().starts_with("user shop holds"));
+}
+
+#[test]
+fn periods_end_without_another_submit() {
+    let mut log = TestLog::with_steps_of(10);
+    log.apply(keys_and_periods("shop", 5));
+    log.stamp_ms = log.jobs().next_due_ms().unwrap();
+    log.tick();
+    assert_eq!(log.jobs().usage("shop").of(Holding::UniqueKeys).count, 0);
+}
+
+#[test]
+fn freeing_takes_short_steps_and_leaves_other_users_alone() {
+    let mut log = TestLog::with_steps_of(10);
+    for user in ["mail", "shop", "shop2"] {
+        log.apply(keys_and_periods(user, 25));
+    }
+    let others = |log: &TestLog| ["mail", "shop2"].map(|user| log.jobs().usage(user));
+    let before = others(&log);
+    for (terminates_jobs, live) in [(false, 75), (true, 50)] {
+        let mut next = Some(FreeCursor::default());
+        while let Some(from) = next {
+            let Reply::Freed(freed) = log.apply(Op::Free(Free { user: "shop".into(), terminates_jobs, from })) else {
+                panic!("not the reply to a step")
+            };
+            assert!(freed.keys + freed.jobs <= 10);
+            next = freed.next;
+        }
+        assert_eq!(log.jobs().live_count(), live);
+    }
+    assert_eq!(log.jobs().usage("shop"), Usage::default());
+    assert_eq!(others(&log), before);
+}
+
+#[test]
+fn a_start_from_a_block_charges_each_user() {
+    let mut log = TestLog::with_steps_of(10);
+    log.apply(submit("shop", vec![job(); 30]));
+    log.submit(job());
+    log.apply(submit("mail", vec![job(); 32]));
+    let mut tables = super::tables::Tables::default();
+    let changes = log.machine.take_changes();
+    tables.write(&changes);
+    log.machine.leave_to_disk(&changes, 0);
+    let block = Block::decode(&log.machine.take_changes().records.blocks[0].encode()).unwrap();
+
+    let mut jobs = Jobs::default();
+    for table in jobs.tables() {
+        tables.rows(table.schema().table).into_iter().for_each(|(key, record)| table.load(key, &record).unwrap());
+    }
+    jobs.complete(&changes.meta, [Stored::Block(block)].into_iter()).unwrap();
+    for user in ["shop", "mail"] {
+        assert_eq!(jobs.usage(user), log.jobs().usage(user));
+    }
+}

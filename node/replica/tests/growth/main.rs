@@ -1,0 +1,66 @@
+//! Grows each dimension that a user controls to a usual size and to ten times that.
+//!
+//! At both sizes, the memory that the state counts must be close to what it has allocated. The work of each operation, counted as
+//! visited rows and allocations, may at most double. `--nocapture` prints the figures.
+
+mod dimensions;
+mod log;
+mod steps;
+
+use std::collections::BTreeSet;
+
+use raftdeck_machine::Service as _;
+use raftdeck_replica::group::Machine;
+
+use self::{
+    dimensions::{BOUNDED_TABLES, DIMENSIONS, Dimension},
+    log::Log,
+};
+
+const MEMORY_TOLERANCE: f64 = 0.25;
+
+/// The depth of a tree, or a node that splits, changes the work by about so much.
+const WORK_NOISE: u64 = 20;
+
+/// Returns the state, and its counted memory as a part of the allocated.
+fn grown(dimension: &Dimension, size: usize) -> (Log, f64) {
+    let mut log = Log::default();
+    let allocated = allocation_counter::measure(|| {
+        log.upgrade();
+        (dimension.grow)(&mut log, size);
+        log.write();
+    });
+    let counted = log.machine.service().memory_bytes() + log.machine.overhead_bytes();
+    (log, counted as f64 / allocated.bytes_current as f64)
+}
+
+#[test]
+fn memory_is_counted_and_work_does_not_grow() {
+    let mut faults = Vec::new();
+    for dimension in DIMENSIONS {
+        let name = dimension.name;
+        let (mut usual, usual_part) = grown(dimension, dimension.usual);
+        let (mut large, large_part) = grown(dimension, 10 * dimension.usual);
+        println!("{name}: {usual_part:.2} and {large_part:.2} of the memory is counted");
+        for part in [usual_part, large_part].into_iter().filter(|part| (part - 1.0).abs() > MEMORY_TOLERANCE) {
+            faults.push(format!("{name}: {part:.2} of the memory is counted"));
+        }
+        for table in dimension.tables.iter().filter(|table| !large.written.contains(*table)) {
+            faults.push(format!("{name}: the table {table} has no row"));
+        }
+        for ((step, usual), (_, large)) in steps::measure(&mut usual).into_iter().zip(steps::measure(&mut large)) {
+            if large > 2 * usual.max(WORK_NOISE) {
+                faults.push(format!("{name}: the work of {step} grows from {usual} to {large}"));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+#[test]
+fn every_table_has_a_dimension_or_a_bound() {
+    let listed = DIMENSIONS.iter().flat_map(|dimension| dimension.tables).chain(BOUNDED_TABLES).copied();
+    let tables = BTreeSet::from_iter(Machine::new().tables().iter().map(|table| table.schema().table));
+    let differing = &tables ^ &listed.collect();
+    assert!(differing.is_empty(), "give each of the tables {differing:?} a row in dimensions.rs");
+}

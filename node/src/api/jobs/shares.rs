@@ -1,0 +1,137 @@
+//! The service `Shares`: lists what users hold, sets their shares, and frees them.
+
+use std::{cmp::Reverse, time::Duration};
+
+use raftdeck_jobs::{Free, FreeCursor, Holding, Jobs, Op, Reply, SetShare, Share};
+use raftdeck_machine::{decode, encode};
+use raftdeck_shared::{
+    cluster::check_name,
+    groups::GroupSet,
+    wire::{self, shares_server::Shares},
+};
+use tokio::time::{Instant, sleep};
+use tonic::{Request, Response, Status};
+
+use super::{Forwarder, group::Group, operations::unexpected};
+use crate::{
+    access::Caller,
+    api::call::{self, refusal::stopping},
+};
+
+/// How long one call begins further steps. A client waits two seconds for a node.
+const FREE_FOR: Duration = Duration::from_millis(700);
+const BACKPRESSURE_PAUSE: Duration = Duration::from_millis(20);
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[derive(Debug)]
+pub(crate) struct SharesService(pub(crate) Forwarder);
+
+#[tonic::async_trait]
+impl Shares for SharesService {
+    async fn list_shares(&self, request: Request<wire::ListSharesRequest>) -> Answer<wire::ListSharesReply> {
+        let group = self.group_of(&request)?;
+        let id = group.id().0;
+        call::until_readable(&group.context, 0).await?;
+        let users =
+            group.read_jobs(move |jobs, _| jobs.holders().into_iter().map(|user| usage(jobs, user, id)).collect());
+        Ok(Response::new(wire::ListSharesReply { users: users.await? }))
+    }
+
+    async fn set_share(&self, request: Request<wire::Share>) -> Answer<wire::SetShareReply> {
+        let group = self.group_of(&request)?;
+        let caller = Caller::of(&request);
+        let wire::Share { user, memory_bytes, jobs } = request.into_inner();
+        check_user(&user, &caller)?;
+        if caller.principal.user().is_some_and(|own| **own == user) {
+            return Err(Status::permission_denied(format!("{user} may not change its own share; another admin must")));
+        }
+        let op = Op::SetShare(SetShare { user: user.as_str().into(), share: Share { memory_bytes, jobs } });
+        op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+        group.must_lead()?;
+        call::record_share(
+            &group.context,
+            &caller,
+            wire::ShareChange { user, memory_bytes, jobs, ..Default::default() },
+        );
+        match group.propose_own(op).await?.reply {
+            Reply::ShareSet(Ok(())) => Ok(Response::new(wire::SetShareReply {})),
+            Reply::ShareSet(Err(refusal)) => Err(Status::out_of_range(refusal.to_string())),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn free_share(&self, request: Request<wire::FreeShareRequest>) -> Answer<wire::FreeShareReply> {
+        let group = self.group_of(&request)?;
+        let caller = Caller::of(&request);
+        let wire::FreeShareRequest { user, jobs, cursor } = request.into_inner();
+        check_user(&user, &caller)?;
+        let from = if cursor.is_empty() { Ok(FreeCursor::default()) } else { decode(&cursor) };
+        let from =
+            from.map_err(|_| Status::invalid_argument("cursor is malformed, expected that of the last reply"))?;
+        let first = Free { user: user.as_str().into(), terminates_jobs: jobs, from };
+        group.must_lead()?;
+        let change = wire::ShareChange { user, frees_keys: true, frees_jobs: jobs, ..Default::default() };
+        call::record_share(&group.context, &caller, change);
+        free(group, first).await.map(Response::new)
+    }
+}
+
+impl SharesService {
+    fn group_of<T>(&self, request: &Request<T>) -> Result<&Group, Status> {
+        let router = &self.0.router;
+        Ok(router.for_groups(request, GroupSet::all(router.count()))?)
+    }
+}
+
+fn check_user(user: &str, caller: &Caller) -> Result<(), Status> {
+    if caller.principal.user().is_none() {
+        return Err(Status::out_of_range("shares need a cluster with TLS; without it, callers have no names"));
+    }
+    // The error does not repeat the name, which may be a token in the wrong place.
+    check_name("user", user)
+        .map_err(|_| Status::invalid_argument("expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -"))
+}
+
+/// Takes steps at the pace of the state database.
+async fn free(group: &Group, mut step: Free) -> Result<wire::FreeShareReply, Status> {
+    let end = Instant::now() + FREE_FOR;
+    let mut sum = wire::FreeShareReply::default();
+    while Instant::now() < end {
+        if !group.handle().query(|replica, _| replica.has_room_for_bulk_step()).await.map_err(|_| stopping())? {
+            sleep(BACKPRESSURE_PAUSE).await;
+            continue;
+        }
+        let freed = match group.propose_own(Op::Free(step.clone())).await.map(|applied| applied.reply) {
+            Ok(Reply::Freed(freed)) => freed,
+            Ok(other) => return Err(unexpected(&other)),
+            // An error would say that nothing was done. The next call meets it again.
+            Err(_) if sum.keys + sum.jobs > 0 => break,
+            Err(status) => return Err(status),
+        };
+        sum.keys += freed.keys;
+        sum.jobs += freed.jobs;
+        let Some(next) = freed.next else { return Ok(sum) };
+        step.from = next;
+    }
+    Ok(wire::FreeShareReply { cursor: encode(&step.from, 16).into(), ..sum })
+}
+
+fn usage(jobs: &Jobs, user: &str, group: u64) -> wire::ShareUsage {
+    let share = jobs.share(user);
+    let usage = jobs.usage(user);
+    let mut holdings = Vec::from(Holding::ALL.map(|holding| wire::ShareHolding {
+        kind: holding.as_str().into(),
+        count: usage.of(holding).count,
+        memory_bytes: usage.of(holding).bytes,
+    }));
+    holdings.retain(|holding| holding.count > 0);
+    holdings.sort_by_key(|holding| Reverse(holding.memory_bytes));
+    wire::ShareUsage {
+        share: Some(wire::Share { user: user.into(), memory_bytes: share.memory_bytes, jobs: share.jobs }),
+        group,
+        memory_bytes: usage.bytes(),
+        jobs: usage.of(Holding::Jobs).count,
+        holdings,
+    }
+}

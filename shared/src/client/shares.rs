@@ -1,0 +1,85 @@
+//! The shares of users. Each group with queues has its own, so these calls go to all of them.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+
+use super::{Client, ClientError, attempts::Repeat};
+use crate::{
+    groups::GroupSet,
+    wire::{FreeShareReply, FreeShareRequest, ListSharesRequest, Share, ShareUsage, shares_client::SharesClient},
+};
+
+impl Client {
+    /// Lists what each user holds and may hold, by group and name.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn shares(&self, timeout: Duration) -> Result<Vec<ShareUsage>, ClientError> {
+        let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
+        let mut calls = Vec::new();
+        for client in self.of_each_group(timeout).await? {
+            calls.push(client.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list));
+        }
+        Ok(try_join_all(calls).await?.into_iter().flat_map(|reply| reply.users).collect())
+    }
+
+    /// Replaces the share of a user. One without limits removes it.
+    ///
+    /// # Errors
+    /// After [`ClientError::Unknown`], some groups may have the new share, and the call can be repeated.
+    pub async fn set_share(&self, share: Share, timeout: Duration) -> Result<(), ClientError> {
+        let set = |channel, request| async move { SharesClient::new(channel).set_share(request).await };
+        let mut calls = Vec::new();
+        for client in self.of_each_group(timeout).await? {
+            calls.push(client.ask(timeout, Repeat::Allowed, share.clone(), set));
+        }
+        let outcomes = join_all(calls).await;
+        let is_partly_done = outcomes.iter().any(Result::is_ok);
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop)).map_err(|error| failure(error, is_partly_done))
+    }
+
+    /// Frees what a user holds, and returns the sums. `timeout` is for each of the calls that this takes.
+    ///
+    /// # Errors
+    /// After [`ClientError::Unknown`], a part may be freed, and the call can be repeated.
+    pub async fn free_share(
+        &self,
+        mut request: FreeShareRequest,
+        timeout: Duration,
+    ) -> Result<FreeShareReply, ClientError> {
+        let free = |channel, request| async move { SharesClient::new(channel).free_share(request).await };
+        let mut sum = FreeShareReply::default();
+        for client in self.of_each_group(timeout).await? {
+            loop {
+                let reply = client.ask(timeout, Repeat::Allowed, request.clone(), free).await;
+                let reply = reply.map_err(|error| failure(error, sum.keys + sum.jobs > 0))?;
+                sum.keys += reply.keys;
+                sum.jobs += reply.jobs;
+                request.cursor = reply.cursor;
+                if request.cursor.is_empty() {
+                    break;
+                }
+            }
+        }
+        Ok(sum)
+    }
+
+    async fn of_each_group(&self, timeout: Duration) -> Result<Vec<&Client>, ClientError> {
+        // Unlike a session, this read is open to every role that may list shares, and needs no log entry.
+        let one = async {
+            let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
+            self.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list).await.map(|_| vec![self])
+        };
+        let several = |count| async move { Ok(GroupSet::all(count).iter().map(|group| self.of(group)).collect()) };
+        self.one_or_several(one, several).await
+    }
+}
+
+fn failure(error: ClientError, is_partly_done: bool) -> ClientError {
+    if is_partly_done {
+        ClientError::Unknown(format!("a part is done; repeat the request for the rest: {error}"))
+    } else {
+        error
+    }
+}

@@ -1,0 +1,147 @@
+//! `share`: limits what a user may hold, lists what each holds, and frees it.
+
+use clap::{ArgGroup, Args};
+use raftdeck_control::{
+    cluster::CALL_WITHIN,
+    commands::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+    failure::Failure,
+    text::{Table, count, row::Row},
+};
+use raftdeck_shared::wire::{FreeShareRequest, Share, ShareUsage};
+use raftdeck_types::size;
+use serde_json::{Value, json};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("limits").required(true).multiple(true)))]
+pub struct Set {
+    /// Name of the user or the certificate
+    user: String,
+    /// Limit its memory in each group, such as 50MB [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = bytes, group = "limits")]
+    memory: Option<u64>,
+    /// Limit its unfinished jobs in each group [default: no limit]
+    #[arg(long, value_name = "N", group = "limits")]
+    jobs: Option<u64>,
+}
+
+fn bytes(text: &str) -> Result<u64, &'static str> {
+    size::parse(text).ok_or("expected a size with its unit, such as 500kB, 50MB or 1GiB")
+}
+
+impl Execute for Set {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        set(context, Share { user: self.user.clone(), memory_bytes: self.memory, jobs: self.jobs }).await
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Remove {
+    /// Name of the user or the certificate
+    user: String,
+}
+
+impl Execute for Remove {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        set(context, Share { user: self.user.clone(), ..Share::default() }).await
+    }
+}
+
+async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
+    context.target()?.client_of_caller()?.set_share(share.clone(), CALL_WITHIN).await?;
+    let Share { user, memory_bytes, jobs } = share;
+    let mut limits = Vec::new();
+    limits.extend(memory_bytes.map(|bytes| format!("{} of memory", size::format(bytes))));
+    limits.extend(jobs.map(|jobs| count(jobs as usize, "unfinished job")));
+    let text = if limits.is_empty() {
+        format!("user {user} has no share")
+    } else {
+        format!("user {user} may hold {}", limits.join(" and "))
+    };
+    Ok(Outcome::new(&json!({ "user": user, "memory_bytes_max": memory_bytes, "jobs_max": jobs }), text))
+}
+
+#[derive(Debug, Args)]
+pub struct Free {
+    /// Name of the user or the certificate
+    user: String,
+    /// Also terminate all unfinished jobs that it has submitted
+    #[arg(long)]
+    jobs: bool,
+}
+
+impl Execute for Free {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let request = FreeShareRequest { user: self.user.clone(), jobs: self.jobs, ..Default::default() };
+        let freed = context.target()?.client_of_caller()?.free_share(request, CALL_WITHIN).await?;
+        let keys = count(freed.keys as usize, "key");
+        let jobs = count(freed.jobs as usize, "job");
+        let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);
+        Ok(Outcome::new(&json!({ "user": self.user, "keys": freed.keys, "jobs": freed.jobs }), text))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct List {}
+
+const TABLE: Table<5> = Table {
+    columns: [("USER", "user"), ("GROUP", "group"), ("MEMORY", "memory"), ("JOBS", "jobs"), ("HOLDS", "holds")],
+    short: None,
+    optional: &[],
+};
+
+impl Execute for List {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let mut users = context.target()?.client_of_caller()?.shares(CALL_WITHIN).await?;
+        users.sort_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
+        context.out.print(&json!({ "shares": Value::from_iter(users.iter().map(to_json)) }), || {
+            if users.is_empty() {
+                return "no user has a share or holds anything".into();
+            }
+            TABLE.text(context.out.columns, &Vec::from_iter(users.iter().map(to_row)))
+        })?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn to_json(usage: &ShareUsage) -> Value {
+    let share = usage.share.clone().unwrap_or_default();
+    let holdings = usage.holdings.iter();
+    let holdings =
+        holdings.map(|held| json!({ "kind": held.kind, "count": held.count, "memory_bytes": held.memory_bytes }));
+    json!({
+        "user": share.user,
+        "group": usage.group,
+        "memory_bytes": usage.memory_bytes,
+        "memory_bytes_max": share.memory_bytes,
+        "jobs": usage.jobs,
+        "jobs_max": share.jobs,
+        "holdings": Value::from_iter(holdings),
+    })
+}
+
+fn to_row(usage: &ShareUsage) -> Row {
+    let share = usage.share.clone().unwrap_or_default();
+    let of = |used: u64, limit: Option<u64>, show: fn(u64) -> String| match limit {
+        Some(limit) => format!("{} of {}", show(used), show(limit)),
+        None => show(used),
+    };
+    let holds = Vec::from_iter(usage.holdings.iter().map(|held| format!("{}: {}", held.kind, held.count)));
+    Row::new(&share.user)
+        .name("user", &share.user)
+        .field("group", usage.group)
+        .field("memory", of(usage.memory_bytes, share.memory_bytes, size::format))
+        .field("jobs", of(usage.jobs, share.jobs, |jobs| jobs.to_string()))
+        .field("holds", holds.join(", "))
+}

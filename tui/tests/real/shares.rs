@@ -1,0 +1,34 @@
+//! Shares on real nodes.
+
+use raftdeck_shared::{
+    client::jobs,
+    wire::{NewJob, SubmitRequest},
+};
+use raftdeck_test_support::cluster::Cluster;
+use tonic::Code;
+
+use super::users::{add_user, call, connect};
+
+#[tokio::test]
+async fn a_share_stops_one_user_until_an_admin_frees_it() {
+    let cluster = Cluster::with_options("--tls --nodes 1 --groups 3");
+    let [shop, mail] = ["shop", "mail"].map(|name| add_user(&cluster, name, "operator", &[]));
+    let submit = async |token: &str, key: &str| {
+        let job = NewJob { handler: "bench".into(), idempotency_key: key.into(), ..NewJob::default() };
+        jobs(connect(&cluster, token)).submit(SubmitRequest { job: Some(job), session: None }).await
+    };
+    cluster.run("share set shop --jobs 1 --memory 1MB");
+    submit(&shop, "a").await.unwrap();
+    let refusal = submit(&shop, "b").await.unwrap_err();
+    assert_eq!(refusal.code(), Code::ResourceExhausted);
+    assert!(refusal.message().contains("user shop would have 2 unfinished jobs, its share is 1"), "{refusal}");
+    submit(&mail, "b").await.unwrap();
+
+    for line in ["share remove shop", "share free shop"] {
+        assert!(call(&cluster, &shop, line).err.contains("admin"), "{line}");
+    }
+    assert!(call(&cluster, &shop, "share list").out.contains("1 of 1"));
+    assert_eq!(cluster.run("share free shop --jobs").trim(), "forgot 1 key and terminated 1 job of user shop");
+    submit(&shop, "b").await.unwrap();
+    cluster.until("audit", "free the keys and jobs of user shop").await;
+}
