@@ -37,6 +37,7 @@ pub(crate) struct Publisher {
 #[derive(Debug, Default)]
 struct Known {
     applied: u64,
+    leads: bool,
     off_by_ms: i64,
     users_digest: u64,
     /// Index and term of the membership that the outbox has.
@@ -66,6 +67,7 @@ impl Publisher {
         let raft = replica.raft();
         self.gaps.follow(replica.group(), raft);
         let leads = raft.role() == RoleKind::Leader;
+        self.known.leads = leads;
         self.commits.follow(leads, raft.log().last().0, raft.commit(), &self.latencies.commit);
         let state = ReplicaState {
             applied: replica.machine().applied(),
@@ -90,7 +92,7 @@ impl Publisher {
     pub(super) fn count(&self, response: &Response) {
         self.observer.counts.ended(response);
         if let Err(refused) = response {
-            self.observer.counts.refusals.refused(refused, self.known.role == Some(RoleKind::Leader));
+            self.observer.counts.refusals.refused(refused, self.known.leads);
         }
     }
 

@@ -364,7 +364,7 @@ impl Store {
             (replica.machine().service().keys.full(bytes_max), replica.lacks_memory(&grant.into(), || 0))
         });
         let (full, memory) = query.await.map_err(|_| stopped())?;
-        Ok(full.or_else(|| memory.map(|used| used.describe(self.context.book.name_of(used.node)))))
+        Ok(full.or_else(|| memory.map(|used| used.describe(self.context.book.name_of(used.node), None))))
     }
 
     fn prepare(&self, op: Op) -> Result<Op, Status> {
