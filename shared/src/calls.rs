@@ -53,6 +53,14 @@ pub fn cut_error(text: &str) -> Cow<'_, str> {
     format!("{start}{GAP}{end}").into()
 }
 
+/// The refusal of a request because of the value with this name.
+#[must_use]
+pub fn invalid_value(what: &'static str, message: String) -> Status {
+    let mut status = Status::invalid_argument(message);
+    status.metadata_mut().insert(INVALID_HEADER, AsciiMetadataValue::from_static(what));
+    status
+}
+
 /// Writes a status into an answer.
 #[must_use]
 pub fn failure(status: &Status) -> wire::CallFailure {

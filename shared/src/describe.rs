@@ -214,6 +214,16 @@ fn bulk_action(bulk: &crate::wire::BulkAction) -> String {
     format!("{} the jobs that match {}{end}", bulk.action, crate::plain::plain(&bulk.query))
 }
 
+fn share_change(change: &crate::wire::ShareChange) -> String {
+    let user = crate::plain::plain(&change.user);
+    if change.frees_keys {
+        return format!("free the {} of user {user}", if change.frees_jobs { "keys and jobs" } else { "keys" });
+    }
+    let [bytes, jobs] =
+        [change.memory_bytes, change.jobs].map(|limit| limit.map_or("unlimited".into(), |n| n.to_string()));
+    format!("set the share of user {user} to {bytes} bytes of memory and {jobs} jobs")
+}
+
 impl std::fmt::Display for StoredRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -244,6 +254,7 @@ pub fn operator_request(asked: &crate::wire::OperatorRequest, names: Names<'_>) 
     let mut text = match (&asked.bulk, &asked.request) {
         (Some(bulk), _) => bulk_action(bulk),
         (None, Some(typed)) => request(typed, names),
+        (None, None) if let Some(share) = &asked.share => share_change(share),
         (None, None) if asked.local_command.is_empty() => return None,
         (None, None) => asked.local_command.clone(),
     };

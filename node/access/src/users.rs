@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use compact_str::CompactString;
-use raftdeck_machine::{At, Feature, LogFormat, Persisted, Table, Tracked};
+use raftdeck_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Table, Tracked, tree_bytes};
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 
@@ -109,6 +109,11 @@ impl Table for UserTable {
     const NAME: &'static str = "users";
     type Key = CompactString;
     type Value = User;
+
+    fn heap_bytes(user: &User) -> u64 {
+        let names: u64 = user.queues.iter().map(CompactString::heap_bytes).sum();
+        tree_bytes::<CompactString>(user.queues.len()) + names + size_of_val(&user.tokens[..]) as u64
+    }
 }
 
 /// The grants that do not fit into a [`User`], whose encoding is released.
@@ -119,6 +124,14 @@ impl Table for GrantTable {
     const NAME: &'static str = "user_grants";
     type Key = CompactString;
     type Value = Grant;
+
+    fn heap_bytes(Grant { roles, queues, key_prefixes }: &Grant) -> u64 {
+        let trees = tree_bytes::<Role>(roles.len())
+            + tree_bytes::<CompactString>(queues.len())
+            + tree_bytes::<String>(key_prefixes.len());
+        let names: u64 = queues.iter().map(CompactString::heap_bytes).sum();
+        trees + names + key_prefixes.iter().map(|prefix| prefix.len() as u64).sum::<u64>()
+    }
 }
 
 /// All users, by name.
@@ -211,6 +224,11 @@ impl Users {
     /// The share of the users in the state hash; 0 if there are none.
     pub fn digest(&self) -> u64 {
         self.users.digest().wrapping_add(self.grants.digest())
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let Users { users, grants } = self;
+        users.heap_bytes() + grants.heap_bytes()
     }
 
     pub fn tables(&mut self) -> [&mut dyn Persisted; 2] {

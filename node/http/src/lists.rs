@@ -2,21 +2,25 @@
 
 use std::fmt;
 
-use raftdeck_shared::decoding::{UNCHECKED_BYTES_MAX, check_list};
+use raftdeck_shared::{
+    calls::invalid_value,
+    decoding::{UNCHECKED_BYTES_MAX, check_list},
+};
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
+use tonic::Status;
 
 /// Maximum of the items in all lists of a request about jobs. A full bulk of jobs with all conditions and labels fits.
 pub(crate) const JSON_ITEMS_MAX: usize = 120_000;
 
 /// The fields with data of users. They are kept as text, so their lists cost nothing.
-const OPAQUE: [&str; 3] = ["payload", "result", "value"];
+const OPAQUE: [&str; 5] = ["payload", "result", "value", "error", "log"];
 
 /// Checks a body of one or more JSON values.
 ///
 /// # Errors
 /// A list is beyond its own limit, all lists together have more than `items_max` items, or the body is no JSON.
-pub fn check(body: &[u8], items_max: usize) -> Result<(), String> {
+pub fn check(body: &[u8], items_max: usize) -> Result<(), Status> {
     if body.len() <= UNCHECKED_BYTES_MAX {
         return Ok(());
     }
@@ -24,10 +28,10 @@ pub fn check(body: &[u8], items_max: usize) -> Result<(), String> {
     let parsed = count(body, &mut tally);
     match tally {
         Tally { too_long: Some(why), .. } => Err(why),
-        Tally { items, .. } if items > items_max => {
-            Err(format!("the lists of the request have {items} items, the limit is {items_max}"))
-        }
-        Tally { .. } => parsed.map_err(|error| error.to_string()),
+        Tally { items, .. } if items > items_max => Err(Status::invalid_argument(format!(
+            "the lists of the request have {items} items, the limit is {items_max}"
+        ))),
+        Tally { .. } => parsed.map_err(|error| Status::invalid_argument(error.to_string())),
     }
 }
 
@@ -45,7 +49,7 @@ fn count(mut body: &[u8], tally: &mut Tally) -> serde_json::Result<()> {
 #[derive(Default)]
 struct Tally {
     items: usize,
-    too_long: Option<String>,
+    too_long: Option<Status>,
 }
 
 /// Visits the value of a field, and keeps nothing of it.
@@ -84,7 +88,7 @@ impl<'de> Visitor<'de> for Counter<'_> {
         };
         self.tally.items += items;
         if let Err(invalid) = check_list(self.field, items) {
-            self.tally.too_long = Some(invalid.to_string());
+            self.tally.too_long = Some(invalid_value(invalid.what, invalid.to_string()));
         }
         end.map(drop)
     }
@@ -137,7 +141,7 @@ mod tests {
             (r#"{"jobs": [{"payload": {"jobs": [LIST, LIST]}}]}"#, None),
         ] {
             let checked = check(body.replace("LIST", &list).as_bytes(), 9000);
-            assert_eq!(checked.err().as_deref(), error, "{body}");
+            assert_eq!(checked.err().as_ref().map(Status::message), error, "{body}");
         }
     }
 }

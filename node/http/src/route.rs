@@ -155,7 +155,7 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(Error::new(StatusCode::BAD_REQUEST, "expected a JSON object as the body"));
     }
-    lists::check(body, lists::JSON_ITEMS_MAX).map_err(tonic::Status::invalid_argument)?;
+    lists::check(body, lists::JSON_ITEMS_MAX)?;
     parse_json(body).or_else(|error| match integers::made_plain(body) {
         Some(plain) => parse_json(plain.as_bytes()),
         None => Err(error),

@@ -46,6 +46,7 @@ mod routing;
 mod schedules;
 mod secrets;
 mod security;
+mod shares;
 mod stopping;
 mod tab;
 mod terminal;

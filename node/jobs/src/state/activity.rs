@@ -2,8 +2,9 @@
 //!
 //! Like the statistics that hold them, they are no part of the state. Followers keep them too, so they outlast a failover.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use raftdeck_machine::{Map, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 
 use crate::{
@@ -49,6 +50,8 @@ pub struct ScheduleFailures {
     pub last_job: JobId,
 }
 
+footprint!(flat: ScheduleFailures);
+
 /// How the last attempts have ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outcomes {
@@ -88,22 +91,25 @@ pub(super) struct Start {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overall {
     /// The last start of each worker.
-    pub(super) starts: BTreeMap<Name, Start>,
+    pub(super) starts: Map<Name, Start>,
     /// The last failed job of each [`Activity`], until an operator cancels or deletes it.
     pub(super) failed_jobs: BTreeSet<JobId>,
-    pub(super) schedules: BTreeMap<Name, ScheduleFailures>,
+    pub(super) schedules: Map<Name, ScheduleFailures>,
 }
+
+footprint!(flat: Start);
+footprint!(Overall { starts, failed_jobs, schedules });
 
 impl Overall {
     pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
         let start = Start { at_ms: now_ms, waited_ms: now_ms.saturating_sub(job.run_at_ms), priority: job.priority };
-        if let Some(last) = self.starts.get_mut(worker) {
+        if let Some(mut last) = self.starts.get_mut(worker) {
             *last = start;
             return;
         }
         // Names may be used only once. The workers that are alive enter again with their next job.
         if self.starts.len() >= 2 * WORKERS_MAX {
-            self.starts.clear();
+            self.starts = Map::default();
         }
         self.starts.insert(worker.clone(), start);
     }
@@ -114,10 +120,11 @@ impl Overall {
             JobState::Completed => _ = self.schedules.remove(name),
             JobState::Retryable | JobState::Discarded => {
                 let first = ScheduleFailures { first_ms: now_ms, attempts: 0, has_discarded: false, last_job: job.id };
-                let failures = self.schedules.entry(name.clone()).or_insert(first);
+                let mut failures = self.schedules.or_insert_with(name.clone(), || first);
                 failures.attempts += 1;
                 failures.has_discarded |= job.state == JobState::Discarded;
                 failures.last_job = job.id;
+                drop(failures);
                 if self.schedules.len() > SCHEDULES_MAX {
                     self.schedules.pop_first();
                 }

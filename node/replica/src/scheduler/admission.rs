@@ -153,6 +153,10 @@ impl Gates {
 }
 
 fn propose(cx: &mut Context, ticket: Ticket, Proposal { op, session, wait, user, audit }: Proposal<Op>) {
+    let op = match op {
+        Op::Jobs(op) => op.for_log(user.as_deref(), |feature| cx.replica.can_write(feature)).into(),
+        other => other,
+    };
     let op = match audit {
         Some(note) => Op::Audited(Box::new(Audited { note: *note, op })),
         None => op,

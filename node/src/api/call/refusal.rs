@@ -18,7 +18,7 @@ use raftdeck_jobs::SessionRefusal;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Refused, low_disks};
 use raftdeck_shared::{
-    calls::INVALID_HEADER,
+    calls::invalid_value,
     client::{LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER},
     groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
 };
@@ -51,12 +51,6 @@ pub(crate) fn invalid(value: Invalid) -> Status {
     invalid_value(value.what, value.to_string())
 }
 
-fn invalid_value(what: &'static str, message: String) -> Status {
-    let mut status = Status::invalid_argument(message);
-    status.metadata_mut().insert(INVALID_HEADER, MetadataValue::from_static(what));
-    status
-}
-
 fn status(context: &NodeContext, error: &RequestError) -> Status {
     let book = &context.book;
     match error {
@@ -73,10 +67,10 @@ fn status(context: &NodeContext, error: &RequestError) -> Status {
         RequestError::Refused(Refused::LowDisks(disks)) => {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))
         }
-        RequestError::Refused(Refused::NoMemory(used)) => {
+        RequestError::Refused(Refused::NoMemory(used, holder)) => {
             let group =
                 if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
-            Status::resource_exhausted(group + &used.describe(book.name_of(used.node)))
+            Status::resource_exhausted(group + &used.describe(book.name_of(used.node), holder.as_deref()))
         }
         RequestError::Refused(Refused::Overloaded { .. } | Refused::Full { .. }) | RequestError::QueueFull => {
             Status::resource_exhausted(error.to_string())

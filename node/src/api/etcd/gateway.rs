@@ -208,7 +208,7 @@ impl Gateway {
 
 /// The messages of a request: one, or several for a stream.
 fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, Status> {
-    raftdeck_http::lists::check(body, GATEWAY_ITEMS_MAX).map_err(Status::invalid_argument)?;
+    raftdeck_http::lists::check(body, GATEWAY_ITEMS_MAX)?;
     let all = serde_json::Deserializer::from_slice(if body.trim_ascii().is_empty() { b"{}" } else { body })
         .into_iter::<&RawValue>();
     let options = DeserializeOptions::new().deny_unknown_fields(false);

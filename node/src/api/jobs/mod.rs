@@ -29,6 +29,7 @@ mod routing;
 mod rpc;
 mod schedules;
 mod search;
+mod shares;
 pub(super) mod stream;
 mod waiters;
 mod workers;
@@ -42,6 +43,7 @@ pub(super) use self::{
     across::{forward::Forwarder, outbox::receive},
     bulk::BulkService,
     rpc::JobsService,
+    shares::SharesService,
 };
 use self::{
     across::{outbox::Outbox, trim},
