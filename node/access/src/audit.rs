@@ -17,22 +17,29 @@ const ENTRY_BYTES: u64 = 64;
 /// A part of the audit log with its own space, so that frequent entries cannot push out rare ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trail {
-    /// Changes of queues, users and the cluster.
+    /// Changes of queues and the cluster.
     Administration,
     /// What both operators and programs do, such as the cancel of one job.
     Routine,
     /// The traffic of applications, such as events.
     Applications,
+    /// What users with limited queues or keys do.
+    Teams,
+    /// Changes of users and their shares.
+    Access,
 }
 
 impl Trail {
-    pub const ALL: [Trail; 3] = [Trail::Administration, Trail::Routine, Trail::Applications];
+    pub const ALL: [Trail; 5] =
+        [Trail::Administration, Trail::Routine, Trail::Applications, Trail::Teams, Trail::Access];
 
     pub fn table(self) -> &'static str {
         match self {
             Trail::Administration => "audit_administration",
             Trail::Routine => "audit_routine",
             Trail::Applications => "audit_applications",
+            Trail::Teams => "audit_teams",
+            Trail::Access => "audit_access",
         }
     }
 }
@@ -140,9 +147,9 @@ impl AuditLog {
         self.ends.digest()
     }
 
-    pub fn tables(&mut self) -> [&mut dyn Persisted; 4] {
-        let [administration, routine, applications] = &mut self.trails;
-        [&mut self.ends, administration, routine, applications]
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 6] {
+        let [administration, routine, applications, teams, access] = &mut self.trails;
+        [&mut self.ends, administration, routine, applications, teams, access]
     }
 }
 
@@ -191,8 +198,8 @@ mod tests {
         let log = &mut AuditLog::default();
         add(log, Trail::Administration, 1);
         (0..20).for_each(|_| add(log, Trail::Applications, (1 << 20) - ENTRY_BYTES as usize));
-        assert_eq!(Trail::ALL.map(|trail| log.unwritten(trail, u64::MAX).count()), [1, 0, 16]);
-        assert_eq!(log.trails.each_ref().map(|trail| trail.first), [0, 0, 4 << 20]);
+        assert_eq!(Trail::ALL.map(|trail| log.unwritten(trail, u64::MAX).count()), [1, 0, 16, 0, 0]);
+        assert_eq!(log.trails.each_ref().map(|trail| trail.first), [0, 0, 4 << 20, 0, 0]);
     }
 
     #[test]

@@ -13,8 +13,14 @@ use tonic::Status;
 /// Maximum of the items in all lists of a request about jobs. A full bulk of jobs with all conditions and labels fits.
 pub(crate) const JSON_ITEMS_MAX: usize = 120_000;
 
+/// An object with more members is a map, and counts like a list.
+const FIELDS_MAX: usize = 32;
+
 /// The fields with data of users. They are kept as text, so their lists cost nothing.
 const OPAQUE: [&str; 5] = ["payload", "result", "value", "error", "log"];
+
+/// The parser copies the values of these fields whole before it looks at them, so nothing within them is opaque.
+const BUFFERED: [&str; 7] = ["after", "run_at", "run_at_ms", "start", "end", "from", "to"];
 
 /// Checks a body of one or more JSON values.
 ///
@@ -37,7 +43,8 @@ pub fn check(body: &[u8], items_max: usize) -> Result<(), Status> {
 
 fn count(mut body: &[u8], tally: &mut Tally) -> serde_json::Result<()> {
     while !body.trim_ascii_start().is_empty() {
-        Counter { field: "", tally }.deserialize(&mut serde_json::Deserializer::from_slice(body))?;
+        Counter { field: "", is_buffered: false, tally }
+            .deserialize(&mut serde_json::Deserializer::from_slice(body))?;
         // Only a stream of values tells where the first one ends.
         let mut values = serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>();
         values.next().transpose()?;
@@ -52,9 +59,19 @@ struct Tally {
     too_long: Option<Status>,
 }
 
+impl Tally {
+    fn add(&mut self, field: &str, items: usize) {
+        self.items += items;
+        if let Err(invalid) = check_list(field, items) {
+            self.too_long = Some(invalid_value(invalid.what, invalid.to_string()));
+        }
+    }
+}
+
 /// Visits the value of a field, and keeps nothing of it.
 struct Counter<'a> {
     field: &'a str,
+    is_buffered: bool,
     tally: &'a mut Tally,
 }
 
@@ -62,7 +79,7 @@ impl<'de> DeserializeSeed<'de> for Counter<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
-        if OPAQUE.contains(&self.field) {
+        if OPAQUE.contains(&self.field) && !self.is_buffered {
             json.deserialize_ignored_any(IgnoredAny).map(drop)
         } else {
             json.deserialize_any(self)
@@ -81,21 +98,24 @@ impl<'de> Visitor<'de> for Counter<'_> {
         let mut items = 0;
         // A list that is too long is reported as such, also if it ends with a mistake.
         let end = loop {
-            match list.next_element_seed(Counter { field: "", tally: self.tally }) {
+            match list.next_element_seed(Counter { field: "", is_buffered: self.is_buffered, tally: self.tally }) {
                 Ok(Some(())) => items += 1,
                 end => break end,
             }
         };
-        self.tally.items += items;
-        if let Err(invalid) = check_list(self.field, items) {
-            self.tally.too_long = Some(invalid_value(invalid.what, invalid.to_string()));
-        }
+        self.tally.add(self.field, items);
         end.map(drop)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
+        let mut members = 0;
         while let Some(field) = object.next_key::<String>()? {
-            object.next_value_seed(Counter { field: &field, tally: self.tally })?;
+            let is_buffered = self.is_buffered || BUFFERED.contains(&field.as_str());
+            object.next_value_seed(Counter { field: &field, is_buffered, tally: self.tally })?;
+            members += 1;
+        }
+        if members > FIELDS_MAX {
+            self.tally.add(self.field, members);
         }
         Ok(())
     }
@@ -137,6 +157,14 @@ mod tests {
             (r#"{"j\u006fbs": [LIST, mistake"#, Some("bulk is 5000 jobs, the limit is 1000")),
             (r#"{"jobs": [{"needs": [LIST]}]}"#, Some("list of labels is 5000 labels, the limit is 16")),
             (r#"{"a": [LIST]} {"a": [LIST]}"#, Some("the lists of the request have 10000 items, the limit is 9000")),
+            (
+                r#"{"after": [{"value": [LIST, LIST]}]}"#,
+                Some("the lists of the request have 10001 items, the limit is 9000"),
+            ),
+            (
+                &format!(r#"{{"labels": {{{}}}}}"#, vec![r#""a": 1"#; 5000].join(",")),
+                Some("list of labels is 5000 labels, the limit is 16"),
+            ),
             (r#"{"a": [LIST, null, true, -1, 1, 0.5, ""]} "#, None),
             (r#"{"jobs": [{"payload": {"jobs": [LIST, LIST]}}]}"#, None),
         ] {

@@ -122,6 +122,8 @@ fn path(folder: &Path, trail: Trail) -> PathBuf {
         Trail::Administration => audit::FILE,
         Trail::Routine => "audit-routine.jsonl",
         Trail::Applications => "audit-applications.jsonl",
+        Trail::Teams => "audit-teams.jsonl",
+        Trail::Access => "audit-access.jsonl",
     })
 }
 

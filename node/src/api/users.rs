@@ -113,17 +113,22 @@ fn grant(asked: &wire::Grant) -> Result<Grant, String> {
             return Err(format!("key prefix is {prefix:?}, expected no control characters"));
         }
     }
-    // A program that reads a user and changes only `role` must not leave it with its old roles.
-    if !asked.role.is_empty() && !asked.all_roles().contains(&asked.role) {
-        return Err(format!("role is {:?}, expected one of `roles` or none", asked.role));
-    }
     let roles =
         asked.all_roles().iter().map(|role| role.parse().map_err(|expected| format!("role is {role:?}, {expected}")));
-    Ok(Grant {
+    let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,
         queues: queues.iter().map(Into::into).collect(),
         key_prefixes: key_prefixes.iter().cloned().collect(),
-    })
+    };
+    // A program that reads a user and changes only `role` must not leave it with its old roles.
+    if !asked.role.is_empty() && asked.role.parse().ok() != Some(grant.main_role()) {
+        return Err(format!(
+            "role is {:?}, expected none or the highest of `roles`, {}",
+            asked.role,
+            grant.main_role()
+        ));
+    }
+    Ok(grant)
 }
 
 /// Returns whether the user may be unable to manage users after this change.

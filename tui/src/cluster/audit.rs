@@ -42,7 +42,7 @@ pub struct Audit {
     /// Show the page before the entry with this id
     #[arg(long, value_name = "ID", value_parser = audit::parse_id)]
     before: Option<String>,
-    /// Include the traffic of applications: events, and the ranges of keys that they delete
+    /// Include the traffic of applications: events, and the ranges of keys that they delete. --json includes it too
     #[arg(long)]
     all: bool,
     #[arg(skip)]
@@ -91,7 +91,8 @@ impl Execute for Audit {
 async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let (reached, silent): (Vec<_>, Vec<_>) = view.rows.iter().partition(|row| row.status.is_some());
-    let search = &args.search();
+    // A program that exports the log must get all of it.
+    let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
     let asked = reached
         .into_iter()
         .map(|row| async move { (row, one_node::audit(&target.credentials, &row.member.api, search).await) });
@@ -119,6 +120,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
         let typed = match (&operator.bulk, &operator.request) {
             (Some(bulk), _) => json!({ "bulk": bulk }),
             (None, Some(typed)) => json!(typed),
+            (None, None) if let Some(share) = &operator.share => json!({ "share": share }),
             (None, None) => json!({ "local_command": operator.local_command }),
         };
         let json = json!({

@@ -65,10 +65,11 @@ async fn entries_have_arguments_and_outcomes_and_are_found_behind_many_events() 
     cluster.run("snapshot n1");
     cluster.run("restart n1");
     cluster.run("jobs");
-    let all = entries(&cluster, &["--user", "admin", "--since", "1h"]);
+    assert!(cluster.run("audit").contains(expected[0].1));
+    let all = entries(&cluster, &["--user", "admin", "--since", "1h", "-n", "1000"]);
     assert_eq!(requests(&all[..7]), expected.map(|(_, entry)| entry));
     assert_eq!(entries(&cluster, &["--outcome", "refused"]), all[..3]);
     assert_eq!(entries(&cluster, &["-n", "2", "--before", all[5]["id"].as_str().unwrap()]), all[3..5]);
-    assert_eq!(entries(&cluster, &["--all", "--match", "EVENT", "-n", "1000"]).len(), 300);
+    assert_eq!(entries(&cluster, &["--match", "EVENT", "-n", "1000"]).len(), 300);
     assert_eq!(entries(&cluster, &["--until", "1h"]).len(), 0);
 }

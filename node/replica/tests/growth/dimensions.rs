@@ -85,7 +85,16 @@ pub(crate) const DIMENSIONS: &[Dimension] = &[
     },
     Dimension {
         name: "users",
-        tables: &["audit_administration", "audit_applications", "audit_routine", "user_grants", "users", "shares"],
+        tables: &[
+            "audit_administration",
+            "audit_applications",
+            "audit_routine",
+            "audit_access",
+            "audit_teams",
+            "user_grants",
+            "users",
+            "shares",
+        ],
         usual: 100,
         grow: users,
     },

@@ -51,6 +51,11 @@ impl Record {
         Record { at_ms, trail: trail(&asked, caller), asked, is_replicated: false }
     }
 
+    /// Keeps it among the rare entries, whoever has asked.
+    pub(crate) fn into_administration(self) -> Record {
+        Record { trail: Trail::Administration, ..self }
+    }
+
     /// Returns the note that the operation must carry; `None` if this node keeps the entry, because a member is older.
     pub(crate) fn replicate(&mut self, context: &NodeContext) -> Option<Box<Note>> {
         self.is_replicated = context.handle.replica_state().borrow().replicates_audit;
@@ -175,14 +180,18 @@ fn deletes_keys(asked: &OperatorRequest) -> bool {
 }
 
 fn trail(asked: &OperatorRequest, caller: &Caller) -> Trail {
-    use Request::{CancelJob, ChangeJob, DeleteJobs, Etcd, Event, RetryJob, SetSchedule};
+    use Request::{CancelJob, ChangeJob, ChangeUser, DeleteJobs, Etcd, Event, RetryJob, SetSchedule};
     let principal = &caller.principal;
-    let is_application = caller.is_at_etcd_port || principal.is_limited() || !principal.has_role(OPERATORS);
+    let is_admin = principal.user().is_some() && principal.has_role(ADMINS);
+    let is_application =
+        (caller.is_at_etcd_port && !is_admin) || principal.is_limited() || !principal.has_role(OPERATORS);
     match &asked.request {
         Some(Event(_)) => Trail::Applications,
+        Some(ChangeUser(_)) => Trail::Access,
+        _ if asked.share.is_some() => Trail::Access,
         _ if deletes_keys(asked) && is_application => Trail::Applications,
-        _ if principal.is_limited() => Trail::Routine,
-        _ if principal.user().is_some() && principal.has_role(ADMINS) => Trail::Administration,
+        _ if principal.is_limited() => Trail::Teams,
+        _ if is_admin && !deletes_keys(asked) => Trail::Administration,
         Some(CancelJob(_) | RetryJob(_) | ChangeJob(_) | DeleteJobs(_) | SetSchedule(_)) => Trail::Routine,
         Some(Etcd(call)) if call.method == "Compact" || deletes_keys(asked) => Trail::Routine,
         _ => Trail::Administration,

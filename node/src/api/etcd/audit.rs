@@ -24,11 +24,7 @@ impl Store {
         let mut keys = Vec::new();
         let (method, arguments) = match op.split().1 {
             Op::Do(action) | Op::Large(action) => {
-                add_deleted_ranges(action, &mut keys);
-                if keys.is_empty() {
-                    return None;
-                }
-                ("DeleteRange", Vec::new())
+                return self.record_of_deletion(caller, action);
             }
             Op::Compact { revision } => ("Compact", vec![revision.to_string()]),
             Op::Alarm { alarm, is_raised } => {
@@ -49,15 +45,29 @@ impl Store {
         };
         Some(self.record(caller, method, arguments, keys))
     }
+
+    fn record_of_deletion(&self, caller: &Caller, action: &Action) -> Option<Record> {
+        let mut spans = Vec::new();
+        add_deleted_ranges(action, &mut spans);
+        if spans.is_empty() {
+            return None;
+        }
+        let mut keys = Vec::from_iter(spans.iter().take(RANGES_MAX).map(|span| range(span)));
+        if spans.len() > RANGES_MAX {
+            keys.push(format!("more_ranges={}", spans.len() - RANGES_MAX));
+        }
+        let record = self.record(caller, "DeleteRange", Vec::new(), keys);
+        let deletes_all = spans.contains(&&Span::prefix("")) && !caller.principal.is_limited();
+        Some(if deletes_all { record.into_administration() } else { record })
+    }
 }
 
-fn add_deleted_ranges(action: &Action, ranges: &mut Vec<String>) {
+/// Adds the ranges of both branches of a transaction, because its entry is made before it runs.
+fn add_deleted_ranges<'a>(action: &'a Action, spans: &mut Vec<&'a Span>) {
     match action {
-        Action::Delete(delete) if delete.span.single().is_none() && ranges.len() < RANGES_MAX => {
-            ranges.push(range(&delete.span));
-        }
+        Action::Delete(delete) if delete.span.single().is_none() => spans.push(&delete.span),
         Action::Txn(txn) => {
-            txn.success.iter().chain(&txn.failure).for_each(|action| add_deleted_ranges(action, ranges));
+            txn.success.iter().chain(&txn.failure).for_each(|action| add_deleted_ranges(action, spans));
         }
         _ => {}
     }

@@ -186,7 +186,9 @@ impl Gateway {
         let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
         let (is_large, own) = (body.len() > INLINE_BYTES_MAX, method.clone());
-        let read = move || read(&own, &body);
+        // A transaction has three lists.
+        let items_max = GATEWAY_ITEMS_MAX.max(3 * self.store.context.cluster.keys.txn_operations_max as usize);
+        let read = move || read(&own, &body, items_max);
         let mut call = Request::new(stream::iter(if is_large {
             spawn_blocking(read).await.map_err(|_| stopped())?
         } else {
@@ -207,8 +209,8 @@ impl Gateway {
 }
 
 /// The messages of a request: one, or several for a stream.
-fn read(method: &MethodDescriptor, body: &[u8]) -> Result<Vec<DynamicMessage>, Status> {
-    raftdeck_http::lists::check(body, GATEWAY_ITEMS_MAX)?;
+fn read(method: &MethodDescriptor, body: &[u8], items_max: usize) -> Result<Vec<DynamicMessage>, Status> {
+    raftdeck_http::lists::check(body, items_max)?;
     let all = serde_json::Deserializer::from_slice(if body.trim_ascii().is_empty() { b"{}" } else { body })
         .into_iter::<&RawValue>();
     let options = DeserializeOptions::new().deny_unknown_fields(false);

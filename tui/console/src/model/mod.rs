@@ -164,6 +164,8 @@ impl Browse {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pending {
     pub(crate) title: String,
+    /// Its title and its error must stay out of recordings.
+    pub(crate) is_private: bool,
     pub(crate) verb: Option<&'static Verb>,
     /// It is opened again if the command is refused.
     pub(crate) form: Option<Form>,

@@ -129,10 +129,16 @@ pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>
 pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
     let start = |command: Command| {
         if let Impact::Changes(action) = command.verb.impact {
-            model.add_fact(Fact::Did { text: clean(&format!("YOU {}", command.title())), action });
+            let title = if command.has_private_title() { command.verb.name.to_owned() } else { command.title() };
+            model.add_fact(Fact::Did { text: clean(&format!("YOU {title}")), action });
         }
         model.same_as = command.line(&model.flags);
-        let pending = Pending { title: clean(&command.title()), verb: Some(command.verb), form: form.cloned() };
+        let pending = Pending {
+            title: clean(&command.title()),
+            is_private: command.has_private_title(),
+            verb: Some(command.verb),
+            form: form.cloned(),
+        };
         let act = begin(model, pending, shell_line(command.words()));
         let same_as = model.same_as.clone();
         output(model, act).into_iter().for_each(|output| output.same_as = Some(same_as.clone()));
@@ -170,7 +176,7 @@ pub(crate) fn output(model: &mut Model, act: ActId) -> Option<&mut Output> {
 
 /// Takes the end of a command. A refused form is opened again.
 pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String>) {
-    let Pending { title, verb, form } = model.pending.remove(&act.0).unwrap_or_default();
+    let Pending { title, is_private, verb, form } = model.pending.remove(&act.0).unwrap_or_default();
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
     let is_shown =
         model.list() == Some(&lists::commands::LIST) && model.row().is_some_and(|row| row.id == act.0.to_string());
@@ -195,6 +201,7 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
             if !is_shown {
                 model.notify(Tone::Bad, failed.clone());
             }
+            let failed = verb.filter(|_| is_private).map_or(failed, |verb| format!("{} failed", verb.name));
             model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
             match form.map(|form| Form { wrong: clean(&why), ..form }) {
                 Some(form) if model.dialog.is_none() => model.dialog = Some(Dialog::Form(form)),

@@ -117,6 +117,6 @@ fn first_line(model: &Model, finding: &Finding, cells: Cells, is_wrapped: bool) 
     let headline = cells.longest_headline.min(beside_hint.max(HEADLINE_CELLS_MIN));
     let room = cells.text.saturating_sub(headline + GAP);
     line.push_span(fit(&finding.headline(), headline, false) + &" ".repeat(GAP));
-    line.push_span(skin.span(Tone::Key, fit(remedy(finding, room), room, false)));
+    line.push_span(skin.span(Tone::Key, fit(&remedy(finding, room), room, false)));
     line
 }

@@ -21,6 +21,7 @@ pub struct Command {
     pub verb: &'static Verb,
     value: Value,
     words: Vec<String>,
+    has_private_title: bool,
     json: bool,
     duration: Option<Duration>,
     /// The question to which the value is bound.
@@ -41,10 +42,14 @@ impl PartialEq for Command {
 
 impl Command {
     pub(crate) fn new(verb: &'static Verb, given: &ArgMatches) -> Result<Command, clap::Error> {
+        let value = (verb.value)(given)?;
+        let is_given = |id| given.try_get_raw(id).is_ok_and(|values| values.is_some());
+        let is_search = value.subject().is_none() && (is_given("query") || is_given("payload"));
         Ok(Command {
             verb,
-            value: (verb.value)(given)?,
+            value,
             words: words_of(verb, given),
+            has_private_title: verb.name.starts_with("keys ") || is_search,
             json: given.get_flag("json"),
             duration: given.try_get_one("lasts").ok().flatten().copied(),
             bound: None,
@@ -107,6 +112,11 @@ impl Command {
             Some(subject) => format!("{} {}", self.verb.name, shell_line(&[subject.to_owned()])),
             None => self.words.join(" "),
         }
+    }
+
+    /// Whether its title has a key, or a text to search for in payloads. A recording must not have these.
+    pub fn has_private_title(&self) -> bool {
+        self.has_private_title
     }
 
     pub fn words(&self) -> &[String] {
