@@ -328,7 +328,7 @@ impl Jobs {
         for (place, kind) in block.summary.kinds.iter().enumerate() {
             let jobs = block.jobs(kind);
             if let Some(owner) = block.summary.owners.get(&place) {
-                self.ledger.count_jobs(owner, [&kind.handler, &kind.queue], 0, jobs.len() as i64);
+                self.ledger.count_jobs(owner, [&kind.handler, &kind.queue], 0, 0, jobs.len() as i64);
             }
             *found.counts.entry(kind.queue.clone()).or_default().get_mut(kind.state) += jobs.len() as u64;
             if kind.state == JobState::Available {

@@ -13,12 +13,14 @@ use super::shares::ShareTable;
 use crate::{
     index::ready::route,
     job::{Job, options::JobOption},
-    limits::LOG_LINE_BYTES_MAX,
+    limits::{HISTORY_MAX, LOG_LINE_BYTES_MAX},
 };
 
 /// The price of a job includes so many events of its history.
 pub(super) const FREE_EVENTS: usize = 2;
 const EVENT_BYTES: usize = 32;
+/// An event of a waiting job, which is packed.
+const COLD_EVENT_BYTES: usize = 20;
 
 /// The prices of options, without their names. Most have an entry in an index.
 const OPTION_BYTES: usize = 160;
@@ -40,10 +42,12 @@ pub enum Holding {
     Schedules,
     Leases,
     Workers,
+    /// Reserved for the events that a job may still get, because a failure or a snooze cannot be refused.
+    HistoryRoom,
 }
 
 impl Holding {
-    pub const ALL: [Holding; 10] = [
+    pub const ALL: [Holding; 11] = [
         Self::Jobs,
         Self::Queues,
         Self::Handlers,
@@ -54,6 +58,7 @@ impl Holding {
         Self::Schedules,
         Self::Leases,
         Self::Workers,
+        Self::HistoryRoom,
     ];
 
     pub const fn as_str(self) -> &'static str {
@@ -68,6 +73,7 @@ impl Holding {
             Self::Schedules => "schedules",
             Self::Leases => "leases",
             Self::Workers => "workers",
+            Self::HistoryRoom => "room for histories",
         }
     }
 
@@ -82,6 +88,7 @@ impl Holding {
             Self::Results | Self::Workers => (300, 1),
             Self::Schedules => (1500, 1),
             Self::Leases => (700, 1),
+            Self::HistoryRoom => (0, 1),
         };
         fixed + copies * data_bytes as u64
     }
@@ -106,6 +113,12 @@ impl Usage {
 
     pub fn bytes(&self) -> u64 {
         self.0.iter().map(|amount| amount.bytes).sum()
+    }
+
+    /// Only what takes memory now.
+    pub(super) fn without_reserved(mut self) -> Usage {
+        self.0[Holding::HistoryRoom as usize] = Amount::default();
+        self
     }
 }
 
@@ -183,14 +196,16 @@ impl Ledger {
         }
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
-            let events = EVENT_BYTES * job.history.len().saturating_sub(FREE_EVENTS);
-            self.count_jobs(owner, [&route(job), &job.queue], options + events, change);
+            self.count_jobs(owner, [&route(job), &job.queue], options, job.history.len(), change);
         }
     }
 
     /// Counts jobs that are alike. The first in a queue or for a handler also pays for that.
-    pub(crate) fn count_jobs(&mut self, owner: &str, [route, queue]: [&str; 2], data_bytes: usize, change: i64) {
+    pub(crate) fn count_jobs(&mut self, owner: &str, [route, queue]: [&str; 2], option_bytes: usize, events: usize, change: i64) {
+        let events = events.clamp(FREE_EVENTS, HISTORY_MAX);
+        let data_bytes = option_bytes + COLD_EVENT_BYTES * (events - FREE_EVENTS);
         self.count(owner, Holding::Jobs, data_bytes + route.len() + queue.len(), change);
+        self.count(owner, Holding::HistoryRoom, COLD_EVENT_BYTES * (HISTORY_MAX - events), change);
         for (holding, queue) in [(Holding::Queues, queue), (Holding::Handlers, "")] {
             let key = digest(&(owner, route, queue));
             let jobs = self.uses.entry(key).or_default();

@@ -75,7 +75,8 @@ impl Jobs {
 
     /// Names the user that holds the most. Unless that is a good part of all, it names the largest table instead.
     pub(crate) fn describe_largest_holder(&self) -> Option<String> {
-        let largest = self.ledger.accounts.iter().max_by_key(|(_, usage)| usage.bytes());
+        let in_use = self.ledger.accounts.iter().map(|(user, usage)| (user, usage.without_reserved()));
+        let largest = in_use.max_by_key(|(_, usage)| usage.bytes());
         if let Some((user, usage)) = largest.filter(|(_, usage)| usage.bytes() >= self.live_bytes() / 20) {
             return Some(usage.describe(user));
         }

@@ -130,7 +130,7 @@ impl Jobs {
     /// Keys outlive their jobs by up to a day. So those of a user without a share get only half of the memory `limit`.
     pub(crate) fn default_share_refusal(&self, op: &Op, limit: u64) -> Option<String> {
         let Op::Owned(owned) = op else { return None };
-        let usage = self.usage(&owned.user);
+        let usage = self.usage(&owned.user).without_reserved();
         let kept_bytes = usage.of(Holding::IdempotencyKeys).bytes + usage.of(Holding::UniqueKeys).bytes;
         if kept_bytes < limit / 2 || self.share(&owned.user).memory_bytes.is_some() {
             return None;

@@ -60,7 +60,7 @@ fn a_user_at_its_share_can_run_its_jobs_but_not_lease_them_all() {
     let mut log = with_share(Some(10_000), None);
     log.apply(submit("shop", vec![job(); 200]));
     let refusal = log.apply(submit("shop", vec![job()])).refusal().unwrap();
-    assert_eq!(refusal, "user shop holds 16.9 kB of memory (jobs: 200, handlers: 1, queues: 1), its share is 10.0 kB");
+    assert_eq!(refusal, "user shop holds 264.9 kB of memory (room for histories: 200, jobs: 200, handlers: 1), its share is 10.0 kB");
     let claim = by("shop", Op::Claim(Claim { max_jobs: 5, ..claim_of(&[], &["h".into()]) }));
     assert!(is_admitted(&log, &claim));
     log.apply(claim.clone());
@@ -131,4 +131,18 @@ fn a_start_from_a_block_charges_each_user() {
     for user in ["shop", "mail"] {
         assert_eq!(jobs.usage(user), log.jobs().usage(user));
     }
+}
+
+#[test]
+fn a_job_that_keeps_failing_has_paid_for_its_history_at_its_submit() {
+    let mut log = with_share(Some(10_000), None);
+    log.apply(submit("shop", vec![job()]));
+    let at_submit = log.jobs().usage("shop").bytes();
+    for _ in 0..24 {
+        let lease = log.claim();
+        log.fail(lease).unwrap();
+        log.wait(10_000).tick();
+    }
+    assert_eq!(log.job(JobId(1)).history.len(), HISTORY_MAX);
+    assert_eq!(log.jobs().usage("shop").bytes(), at_submit + 32, "only the option for its notes is new");
 }
