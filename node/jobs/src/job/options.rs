@@ -145,6 +145,10 @@ impl JobOption {
         }
     }
 
+    pub(crate) fn awaited_parent(&self) -> Option<JobId> {
+        if let Self::After { job, .. } = self { Some(*job) } else { None }
+    }
+
     pub(crate) fn is_condition(&self) -> bool {
         matches!(self, Self::After { .. } | Self::AfterBatch { .. } | Self::Event(_))
     }

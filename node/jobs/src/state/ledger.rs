@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use raftdeck_machine::{Footprint as _, Map, Table, Tracked, digest, footprint};
-use raftdeck_types::Name;
+use raftdeck_types::{JobId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::shares::ShareTable;
 use crate::{
     index::ready::route,
     job::{Job, options::JobOption},
-    limits::{HISTORY_MAX, LOG_LINE_BYTES_MAX},
+    limits::{HISTORY_MAX, LOG_LINE_BYTES_MAX, RESULT_BYTES_MAX},
 };
 
 /// The price of a job includes so many events of its history.
@@ -44,10 +44,12 @@ pub enum Holding {
     Workers,
     /// Reserved for the events that a job may still get, because a failure or a snooze cannot be refused.
     HistoryRoom,
+    /// Reserved for the result of each parent for which jobs wait, because an ack cannot be refused.
+    ResultRoom,
 }
 
 impl Holding {
-    pub const ALL: [Holding; 11] = [
+    pub const ALL: [Holding; 12] = [
         Self::Jobs,
         Self::Queues,
         Self::Handlers,
@@ -59,6 +61,7 @@ impl Holding {
         Self::Leases,
         Self::Workers,
         Self::HistoryRoom,
+        Self::ResultRoom,
     ];
 
     pub const fn as_str(self) -> &'static str {
@@ -74,11 +77,12 @@ impl Holding {
             Self::Leases => "leases",
             Self::Workers => "workers",
             Self::HistoryRoom => "room for histories",
+            Self::ResultRoom => "room for results",
         }
     }
 
     /// The price of one with so many bytes of names or data. Each index has its own copy of a name.
-    fn price(self, data_bytes: usize) -> u64 {
+    pub(super) fn price(self, data_bytes: usize) -> u64 {
         let (fixed, copies) = match self {
             Self::Jobs => (64, 1),
             Self::Queues => (640, 6),
@@ -89,6 +93,7 @@ impl Holding {
             Self::Schedules => (1500, 1),
             Self::Leases => (700, 1),
             Self::HistoryRoom => (0, 1),
+            Self::ResultRoom => (300 + RESULT_BYTES_MAX as u64, 0),
         };
         fixed + copies * data_bytes as u64
     }
@@ -118,6 +123,7 @@ impl Usage {
     /// Only what takes memory now.
     pub(super) fn without_reserved(mut self) -> Usage {
         self.0[Holding::HistoryRoom as usize] = Amount::default();
+        self.0[Holding::ResultRoom as usize] = Amount::default();
         self
     }
 }
@@ -151,7 +157,7 @@ pub(crate) struct Ledger {
     pub(crate) charges: Tracked<ChargeTable>,
     /// The users that hold anything.
     pub(super) accounts: Map<Name, Usage>,
-    /// How many jobs a user has in a queue or for a handler, by the digest of these names.
+    /// How many jobs a user has in a queue, for a handler or waiting for a parent, by the digest of these names.
     uses: BTreeMap<u64, u64>,
     /// The user of the operation that is being applied.
     pub(crate) caller: Option<Name>,
@@ -197,6 +203,11 @@ impl Ledger {
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
             self.count_jobs(owner, [&route(job), &job.queue], options, job.history.len(), change);
+            for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
+                if self.count_use(parent_key(owner, parent), change) {
+                    self.count(owner, Holding::ResultRoom, 0, change);
+                }
+            }
         }
     }
 
@@ -207,18 +218,26 @@ impl Ledger {
         self.count(owner, Holding::Jobs, data_bytes + route.len() + queue.len(), change);
         self.count(owner, Holding::HistoryRoom, COLD_EVENT_BYTES * (HISTORY_MAX - events), change);
         for (holding, queue) in [(Holding::Queues, queue), (Holding::Handlers, "")] {
-            let key = digest(&(owner, route, queue));
-            let jobs = self.uses.entry(key).or_default();
-            let was_unused = *jobs == 0;
-            *jobs = jobs.saturating_add_signed(change);
-            let is_unused = *jobs == 0;
-            if is_unused {
-                self.uses.remove(&key);
-            }
-            if was_unused != is_unused {
+            if self.count_use(digest(&(owner, route, queue)), change) {
                 self.count(owner, holding, route.len() + queue.len(), change.signum());
             }
         }
+    }
+
+    /// Returns whether these jobs are the first or the last that use a thing.
+    fn count_use(&mut self, key: u64, change: i64) -> bool {
+        let jobs = self.uses.entry(key).or_default();
+        let was_unused = *jobs == 0;
+        *jobs = jobs.saturating_add_signed(change);
+        let is_unused = *jobs == 0;
+        if is_unused {
+            self.uses.remove(&key);
+        }
+        was_unused != is_unused
+    }
+
+    pub(super) fn has_reserved_result(&self, user: &str, parent: JobId) -> bool {
+        self.uses.contains_key(&parent_key(user, parent))
     }
 
     /// Charges a user for a thing, instead of whoever has paid for it so far.
@@ -245,6 +264,10 @@ impl Ledger {
     pub(crate) fn payer(&self, holding: Holding, name: &Name) -> Option<&Name> {
         self.charges.get(&digest(&(holding, name))).map(|charge| &charge.user)
     }
+}
+
+fn parent_key(user: &str, parent: JobId) -> u64 {
+    digest(&(Holding::ResultRoom, user, parent))
 }
 
 fn option_price(option: &JobOption, queue: &str) -> usize {

@@ -94,8 +94,7 @@ impl Jobs {
             }
             Op::Claim(claim) | Op::ClaimInTurn(claim) => {
                 self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
-                    // An ack cannot be refused, so the results that wait for children are bounded here.
-                    usage.of(Holding::Leases).bytes > share / ALLOWANCE || usage.of(Holding::Results).bytes > share
+                    usage.of(Holding::Leases).bytes > share / ALLOWANCE
                 })
             }
             Op::Register(register) if register.grows(self) => {
@@ -120,7 +119,21 @@ impl Jobs {
             return self.ledger.refusal(user, 0).filter(|_| op.new_jobs().next().is_some());
         }
         let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
-        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0)
+        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0).or_else(|| self.results_refusal(user, op))
+    }
+
+    /// One bulk can name parents with gigabytes of results, so the room for those may not cross the share.
+    fn results_refusal(&self, user: &str, op: &Op) -> Option<String> {
+        let share = self.share(user).memory_bytes?;
+        let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
+        let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
+        let unreserved = BTreeSet::from_iter(parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)));
+        let needed = unreserved.len() as u64 * Holding::ResultRoom.price(0);
+        let held = self.usage(user).bytes();
+        (needed > 0 && held + needed > share).then(|| {
+            let [held, needed, share] = [held, needed, share].map(size::format);
+            format!("user {user} holds {held} and needs {needed} for results of parents, its share is {share}")
+        })
     }
 
     fn is_repeated(&self, job: &NewJob) -> bool {

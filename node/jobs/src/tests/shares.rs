@@ -146,3 +146,24 @@ fn a_job_that_keeps_failing_has_paid_for_its_history_at_its_submit() {
     assert_eq!(log.job(JobId(1)).history.len(), HISTORY_MAX);
     assert_eq!(log.jobs().usage("shop").bytes(), at_submit + 32, "only the option for its notes is new");
 }
+
+#[test]
+fn children_reserve_room_for_results_and_results_stop_no_claim() {
+    let child_of = |parent| {
+        let after = JobOption::After { job: JobId(parent), if_failed: IfFailed::Cancel };
+        by("shop", Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![after])] }))
+    };
+    let mut log = with_share(Some(100_000), None);
+    log.apply(submit("shop", vec![job(); 2]));
+    for _ in 0..2 {
+        assert_eq!(log.apply(child_of(1)).refusal(), None, "siblings need one result");
+    }
+    assert!(log.apply(child_of(2)).refusal().unwrap().contains("needs 65.8 kB for results of parents"));
+    let parent = log.claim();
+    log.ack(parent, "short").unwrap();
+    assert_eq!(log.apply(child_of(2)).refusal(), None);
+
+    log.apply(Op::SetShare(SetShare { user: "shop".into(), share: Share { memory_bytes: Some(100), jobs: None } }));
+    assert!(log.jobs().usage("shop").of(Holding::Results).bytes > 100);
+    assert!(is_admitted(&log, &by("shop", Op::Claim(claim_of(&[], &["h".into()])))));
+}
