@@ -84,6 +84,7 @@ impl Jobs {
             ScheduleChange::Remove => {
                 self.schedules.remove(name);
                 self.ledger.refund(Holding::Schedules, name);
+                self.ledger.refund(Holding::ScheduleHistories, name);
                 return Ok(ScheduleOutcome { changed: true, next_ms: None, submitted: 0 });
             }
             ScheduleChange::Backfill { from_ms, until_ms } => {

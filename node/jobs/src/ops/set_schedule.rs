@@ -94,6 +94,19 @@ impl JobOp for SetSchedule {
     }
 }
 
+impl SetSchedule {
+    /// What its user is charged for.
+    fn data_bytes(&self) -> usize {
+        self.weight_bytes() + 3 * self.schedule.zone.rules.len()
+    }
+
+    /// Whether it changes the schedule, and to more than this user pays for.
+    pub(crate) fn grows(&self, jobs: &Jobs, user: &str) -> bool {
+        jobs.schedules.get(&self.name) != Some(&*self.schedule)
+            && Some(self.data_bytes()) > jobs.ledger.paid_bytes(user, Holding::Schedules, &self.name)
+    }
+}
+
 impl Jobs {
     fn set_schedule(&mut self, request: &SetSchedule, at: At) -> Result<ScheduleOutcome, ScheduleRefusal> {
         let SetSchedule { name, schedule, replace } = request;
@@ -108,7 +121,9 @@ impl Jobs {
         };
         if changed {
             self.schedules.set(name, (**schedule).clone(), at.now_ms);
-            self.ledger.charge_caller(Holding::Schedules, name, request.weight_bytes() + 3 * schedule.zone.rules.len());
+        }
+        if changed || self.ledger.payer(Holding::Schedules, name).is_none() {
+            self.ledger.charge_caller(Holding::Schedules, name, request.data_bytes());
         }
         self.schedule_outcome(name, changed, 0)
     }

@@ -15,6 +15,9 @@ use crate::{
     schedule::{CatchUp, Fire, Overlap, Schedules, fire_key},
 };
 
+/// The price of a time in a history, without the name of its schedule.
+const FIRE_BYTES: usize = 100;
+
 impl Jobs {
     /// Handles the schedule that has been due for longest. Returns false if none is due, else adds the job that was submitted.
     pub(crate) fn fire_due(&mut self, at: At, submitted: &mut Vec<JobId>) -> bool {
@@ -111,9 +114,13 @@ impl Jobs {
         state.fires += u32::from(fires.get(&key).is_none());
         fires.insert(key, fire);
         let is_full = state.fires > self.bounds.fires_kept || fires.len() > self.bounds.fires_max && state.fires > 1;
+        let payer = self.ledger.payer(Holding::Schedules, name).cloned();
+        let is_beyond_share = payer.as_ref().is_some_and(|payer| self.ledger.has_long_histories(payer));
         // More than one, so that a table beyond its limit becomes smaller.
-        let dropped = if is_full { (state.fires - 1).min(2) } else { 0 };
+        let dropped = if is_full || is_beyond_share { (state.fires - 1).min(2) } else { 0 };
         state.fires -= dropped;
+        let data_bytes = state.fires as usize * (FIRE_BYTES + name.len());
+        self.ledger.charge(payer.as_ref(), Holding::ScheduleHistories, name, data_bytes);
         let dropped: Vec<Name> =
             self.schedules.fires_of(name).take(dropped as usize).map(|(key, _)| key.clone()).collect();
         for key in &dropped {

@@ -46,10 +46,12 @@ pub enum Holding {
     HistoryRoom,
     /// Reserved for the result of each parent for which jobs wait, because an ack cannot be refused.
     ResultRoom,
+    /// One for each schedule that has fired.
+    ScheduleHistories,
 }
 
 impl Holding {
-    pub const ALL: [Holding; 12] = [
+    pub const ALL: [Holding; 13] = [
         Self::Jobs,
         Self::Queues,
         Self::Handlers,
@@ -62,6 +64,7 @@ impl Holding {
         Self::Workers,
         Self::HistoryRoom,
         Self::ResultRoom,
+        Self::ScheduleHistories,
     ];
 
     pub const fn as_str(self) -> &'static str {
@@ -78,6 +81,7 @@ impl Holding {
             Self::Workers => "workers",
             Self::HistoryRoom => "room for histories",
             Self::ResultRoom => "room for results",
+            Self::ScheduleHistories => "histories of schedules",
         }
     }
 
@@ -94,6 +98,7 @@ impl Holding {
             Self::Leases => (700, 1),
             Self::HistoryRoom => (0, 1),
             Self::ResultRoom => (300 + RESULT_BYTES_MAX as u64, 0),
+            Self::ScheduleHistories => (100, 1),
         };
         fixed + copies * data_bytes as u64
     }
@@ -259,6 +264,12 @@ impl Ledger {
         {
             self.count(&charge.user, charge.holding, charge.data_bytes, -1);
         }
+    }
+
+    /// The bytes of data for which a thing is charged, if this user pays for it.
+    pub(crate) fn paid_bytes(&self, user: &str, holding: Holding, name: &Name) -> Option<usize> {
+        let charge = self.charges.get(&digest(&(holding, name)))?;
+        (charge.user.as_str() == user).then_some(charge.data_bytes)
     }
 
     pub(crate) fn payer(&self, holding: Holding, name: &Name) -> Option<&Name> {

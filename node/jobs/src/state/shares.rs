@@ -12,10 +12,13 @@ use super::{
     Jobs,
     ledger::{Holding, Ledger, Usage, user_of_worker},
 };
-use crate::{JobOption, NewJob, Op, Resume, Unique, Until};
+use crate::{ChangeSchedule, JobOption, NewJob, Op, Resume, ScheduleChange, Unique, Until};
 
 /// Leases, registrations and steps may each take one part in so many beyond a share.
 const ALLOWANCE: u64 = 4;
+
+/// The histories of a user's schedules get one part in so many of its share.
+const HISTORIES_PART: u64 = 4;
 
 /// How many kinds of holdings a refusal names.
 const NAMED_MAX: usize = 3;
@@ -58,6 +61,12 @@ impl Ledger {
         self.memory_refusal(user, |_, _| true)
     }
 
+    /// Whether the histories of a user's schedules must become shorter, so that they leave room for its jobs.
+    pub(super) fn has_long_histories(&self, user: &str) -> bool {
+        let share = self.shares.get(user).and_then(|share| share.memory_bytes);
+        share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORIES_PART)
+    }
+
     /// Refuses a user that is at its share of memory, if `is_spent` says the same of its allowance.
     fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<String> {
         let share = self.shares.get(user)?.memory_bytes?;
@@ -92,6 +101,9 @@ impl Jobs {
             Op::Requeue(requeue) | Op::Resume(Resume { requeue, .. }) => {
                 self.ledger.refusal(requeue.job.options.owner()?, 1)
             }
+            Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
+                self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
+            }
             Op::Claim(claim) | Op::ClaimInTurn(claim) => {
                 self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
                     usage.of(Holding::Leases).bytes > share / ALLOWANCE
@@ -115,8 +127,8 @@ impl Jobs {
     /// Why the share of a user has no room for a submit or a schedule. A submit that is only repeated needs none.
     pub fn refusal_for(&self, user: &str, op: &Op) -> Option<String> {
         self.ledger.shares.get(user)?;
-        if !op.is_submit() {
-            return self.ledger.refusal(user, 0).filter(|_| op.new_jobs().next().is_some());
+        if let Op::SetSchedule(set) | Op::SetScheduleWith(set) = op.unowned() {
+            return self.ledger.refusal(user, 0).filter(|_| set.grows(self, user));
         }
         let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
         self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0).or_else(|| self.results_refusal(user, op))

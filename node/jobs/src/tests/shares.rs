@@ -167,3 +167,37 @@ fn children_reserve_room_for_results_and_results_stop_no_claim() {
     assert!(log.jobs().usage("shop").of(Holding::Results).bytes > 100);
     assert!(is_admitted(&log, &by("shop", Op::Claim(claim_of(&[], &["h".into()])))));
 }
+
+fn set_schedule(user: &str, name: &str, payload: &'static str) -> Op {
+    let schedule = Box::new(Schedule { job: NewJob { payload: payload.into(), ..job() }, ..every_5s(Overlap::Skip) });
+    by(user, SetSchedule { name: name.into(), schedule, replace: true }.into())
+}
+
+fn change_schedule(change: ScheduleChange) -> Op {
+    Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change })
+}
+
+#[test]
+fn at_the_share_a_schedule_can_stay_or_shrink_but_not_grow_or_backfill() {
+    let mut log = with_share(Some(1000), None);
+    log.apply(set_schedule("shop", "s", "ab"));
+    let admitted = ["a", "ab", "abc"].map(|payload| is_admitted(&log, &set_schedule("shop", "s", payload)));
+    assert_eq!(admitted, [true, true, false]);
+    assert!(!is_admitted(&log, &change_schedule(ScheduleChange::Backfill { from_ms: 0, until_ms: 5000 })));
+}
+
+#[test]
+fn a_schedule_without_a_payer_gets_one_who_also_pays_for_its_history() {
+    let mut log = with_share(Some(10_000), None);
+    log.schedule(every_5s(Overlap::Skip)).unwrap();
+    for user in ["shop", "mail"] {
+        log.apply(set_schedule(user, "s", ""));
+    }
+    for _ in 0..100 {
+        log.wait(5000).tick();
+    }
+    let history_bytes = |log: &TestLog| log.jobs().usage("shop").of(Holding::ScheduleHistories).bytes;
+    assert!((2300..2700).contains(&history_bytes(&log)), "a quarter of the share");
+    log.apply(change_schedule(ScheduleChange::Remove));
+    assert_eq!(history_bytes(&log), 0);
+}
