@@ -1,4 +1,4 @@
-//! One step of freeing what a user holds: its idempotency keys, then its unique periods, then perhaps its unfinished jobs.
+//! One step of freeing what a user holds: its idle handlers and idempotency keys, then its unique periods, then perhaps its unfinished jobs.
 
 use raftdeck_machine::At;
 use raftdeck_types::{JobId, Name};
@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{JobChange, job_op::JobOp};
 use crate::{
     job::event::{JobEvent, JobSpan},
+    limits::WORKER_TTL_MS,
     state::{Jobs, ledger::Holding},
 };
 
@@ -45,6 +46,7 @@ impl JobOp for Free {
         let most = jobs.moves_left(0) as usize;
         match &self.from {
             FreeCursor::IdempotencyKeys => {
+                self.forget_idle_handlers(jobs, at);
                 let keys = jobs.keys.drop_of(&self.user, most, &mut jobs.ledger);
                 let next = if keys == most { self.from.clone() } else { FreeCursor::UniqueKeysAfter(Name::default()) };
                 Freed { keys: keys as u64, jobs: 0, next: Some(next) }
@@ -57,6 +59,21 @@ impl JobOp for Free {
 }
 
 impl Free {
+    /// Their table is small enough for one step.
+    fn forget_idle_handlers(&self, jobs: &mut Jobs, at: At) {
+        if !self.holds(jobs, Holding::RegisteredHandlers) {
+            return;
+        }
+        let now_ms = jobs.skipped.to_steady(at.now_ms);
+        let idle = jobs.workers.handlers.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) >= WORKER_TTL_MS);
+        for name in Vec::from_iter(idle.map(|(name, _)| name.clone())) {
+            if jobs.ledger.payer(Holding::RegisteredHandlers, &name) == Some(&self.user) {
+                jobs.workers.handlers.remove(&name);
+                jobs.ledger.refund(Holding::RegisteredHandlers, &name);
+            }
+        }
+    }
+
     fn free_periods(&self, jobs: &mut Jobs, after: &Name, most: usize) -> Freed {
         let mut seen = Vec::from_iter(jobs.uniques.periods.after(after).take(most).map(|(key, _)| key.clone()));
         let mut keys = 0;

@@ -15,6 +15,7 @@ use crate::{
     limits::{HANDLER_TTL_MS, HANDLERS_MAX, LABELS_MAX, NAMES_MAX, WORKERS_MAX},
     state::{
         Jobs,
+        ledger::{Holding, Ledger, user_of_worker},
         workers::{HandlerTable, Worker, list_bytes},
     },
 };
@@ -69,7 +70,8 @@ impl JobOp for Register {
         // A worker that has stopped and starts again takes jobs.
         let quiet = before.is_some_and(|before| before.quiet && !before.stopping);
         let seen_ms = jobs.skipped.to_steady(at.now_ms);
-        add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms)?;
+        let payer = user_of_worker(&self.worker).filter(|user| jobs.ledger.shares.get(*user).is_some()).map(Name::from);
+        add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms, payer.as_ref(), &mut jobs.ledger)?;
         let Register { worker, handlers, labels, stopping } = self.clone();
         jobs.workers.insert(worker, Worker { handlers, labels, quiet, stopping, seen_ms }, &mut jobs.ledger);
         Ok(quiet)
@@ -85,19 +87,25 @@ impl Register {
 }
 
 /// If the table is too full, handlers that have had no worker for a long time make room.
-fn add_handlers(known: &mut Tracked<HandlerTable>, names: &[Name], now_ms: u64) -> Result<(), WorkerRefusal> {
+fn add_handlers(known: &mut Tracked<HandlerTable>, names: &[Name], now_ms: u64, payer: Option<&Name>, ledger: &mut Ledger) -> Result<(), WorkerRefusal> {
     let size =
         |known: &Tracked<HandlerTable>| known.len() + names.iter().filter(|name| known.get(*name).is_none()).count();
     if size(known) > HANDLERS_MAX {
         let old = known.iter().filter(|(_, seen_ms)| now_ms - **seen_ms > HANDLER_TTL_MS);
         for name in Vec::from_iter(old.map(|(name, _)| name.clone())) {
             known.remove(&name);
+            ledger.refund(Holding::RegisteredHandlers, &name);
         }
     }
     if size(known) > HANDLERS_MAX {
         return Err(WorkerRefusal::TooManyHandlers(size(known)));
     }
-    names.iter().for_each(|name| known.insert(name.clone(), now_ms));
+    for name in names {
+        if known.get(name).is_none() {
+            ledger.charge(payer, Holding::RegisteredHandlers, name, name.len());
+        }
+        known.insert(name.clone(), now_ms);
+    }
     Ok(())
 }
 

@@ -48,10 +48,12 @@ pub enum Holding {
     ResultRoom,
     /// One for each schedule that has fired.
     ScheduleHistories,
+    /// The handlers that a user with a share was the first to register.
+    RegisteredHandlers,
 }
 
 impl Holding {
-    pub const ALL: [Holding; 13] = [
+    pub const ALL: [Holding; 14] = [
         Self::Jobs,
         Self::Queues,
         Self::Handlers,
@@ -65,6 +67,7 @@ impl Holding {
         Self::HistoryRoom,
         Self::ResultRoom,
         Self::ScheduleHistories,
+        Self::RegisteredHandlers,
     ];
 
     pub const fn as_str(self) -> &'static str {
@@ -82,6 +85,7 @@ impl Holding {
             Self::HistoryRoom => "room for histories",
             Self::ResultRoom => "room for results",
             Self::ScheduleHistories => "histories of schedules",
+            Self::RegisteredHandlers => "registered handlers",
         }
     }
 
@@ -99,6 +103,7 @@ impl Holding {
             Self::HistoryRoom => (0, 1),
             Self::ResultRoom => (300 + RESULT_BYTES_MAX as u64, 0),
             Self::ScheduleHistories => (100, 1),
+            Self::RegisteredHandlers => (150, 1),
         };
         fixed + copies * data_bytes as u64
     }

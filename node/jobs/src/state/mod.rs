@@ -23,6 +23,7 @@ pub(crate) mod queue_limits;
 pub(crate) mod results;
 pub(crate) mod shares;
 pub(crate) mod statistics;
+mod table_shares;
 pub(crate) mod unique;
 pub(crate) mod withdrawn;
 pub(crate) mod workers;

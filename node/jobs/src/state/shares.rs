@@ -96,6 +96,9 @@ impl Jobs {
         if self.ledger.shares.is_empty() {
             return None;
         }
+        if let Some(refusal) = self.table_refusal(op) {
+            return Some(refusal);
+        }
         match op {
             Op::Owned(owned) => self.refusal_for(&owned.user, &owned.op),
             Op::Requeue(requeue) | Op::Resume(Resume { requeue, .. }) => {

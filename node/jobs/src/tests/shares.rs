@@ -201,3 +201,39 @@ fn a_schedule_without_a_payer_gets_one_who_also_pays_for_its_history() {
     log.apply(change_schedule(ScheduleChange::Remove));
     assert_eq!(history_bytes(&log), 0);
 }
+
+fn register(user: &str, worker: &str, handler: &str) -> Op {
+    by(user, Op::Register(Register { worker: worker.into(), handlers: vec![handler.into()], ..Register::default() }))
+}
+
+#[test]
+fn a_user_with_a_share_leaves_half_of_each_table() {
+    let rows: [fn(&str, &str) -> Op; 3] = [
+        |user, name| register(user, name, "h"),
+        |user, name| register(user, "w", name),
+        |user, name| set_schedule(user, name, ""),
+    ];
+    for row in rows {
+        let mut log = with_share(None, Some(1));
+        log.apply(Op::SetShare(SetShare { user: "mail".into(), share: Share { memory_bytes: None, jobs: Some(1) } }));
+        for number in 0..5000 {
+            let op = row("shop", &format!("n{number}"));
+            assert!(is_admitted(&log, &op));
+            log.apply(op);
+        }
+        assert!(!is_admitted(&log, &row("shop", "new")));
+        assert!(is_admitted(&log, &row("shop", "n0")));
+        assert!(is_admitted(&log, &row("mail", "new")));
+    }
+}
+
+#[test]
+fn freeing_forgets_the_handlers_that_have_no_worker() {
+    let mut log = with_share(None, Some(1));
+    log.apply(register("shop", "w", "old"));
+    log.apply(register("mail", "w", "other"));
+    log.wait(WORKER_TTL_MS).apply(register("shop", "w", "new"));
+    log.apply(Op::Free(Free { user: "shop".into(), terminates_jobs: false, from: FreeCursor::default() }));
+    assert_eq!(Vec::from_iter(log.jobs().handlers()), ["new", "other"]);
+    assert_eq!(log.jobs().usage("shop").of(Holding::RegisteredHandlers).count, 1);
+}

@@ -1,0 +1,44 @@
+//! The tables of workers, handlers and schedules have a limit of rows. A user with a share gets half of those that others leave.
+
+use super::{
+    Jobs,
+    ledger::{Holding, user_of_worker},
+};
+use crate::{
+    Op,
+    limits::{HANDLERS_MAX, WORKERS_MAX},
+};
+
+/// Up to so many rows of a user, only the limit of the table applies.
+const ROWS_MIN: usize = 100;
+
+impl Jobs {
+    /// Why an operation would leave too little of a table to other users.
+    pub(super) fn table_refusal(&self, op: &Op) -> Option<String> {
+        match (op, op.unowned()) {
+            (Op::Register(register), _) => {
+                let user = user_of_worker(&register.worker)?;
+                let new_workers = usize::from(self.workers.table.get(&register.worker).is_none());
+                let free_workers = WORKERS_MAX.saturating_sub(self.workers.table.len());
+                let new_handlers = register.handlers.iter().filter(|name| !self.has_handler(name)).count();
+                let free_handlers = HANDLERS_MAX.saturating_sub(self.workers.handlers.len());
+                self.rows_refusal(user, Holding::Workers, new_workers, free_workers)
+                    .or_else(|| self.rows_refusal(user, Holding::RegisteredHandlers, new_handlers, free_handlers))
+            }
+            (Op::Owned(owned), Op::SetSchedule(set) | Op::SetScheduleWith(set)) => {
+                let new = usize::from(self.schedules.get(&set.name).is_none());
+                let free = self.bounds.schedules_max.saturating_sub(self.schedules.table.len());
+                self.rows_refusal(&owned.user, Holding::Schedules, new, free)
+            }
+            _ => None,
+        }
+    }
+
+    fn rows_refusal(&self, user: &str, holding: Holding, new: usize, free: usize) -> Option<String> {
+        self.ledger.shares.get(user)?;
+        let own = self.usage(user).of(holding).count as usize;
+        let limit = own.midpoint(free).max(ROWS_MIN);
+        (new > 0 && own + new > limit)
+            .then(|| format!("user {user} would have {} {}, its share is {limit}", own + new, holding.as_str()))
+    }
+}
