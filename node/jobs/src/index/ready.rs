@@ -5,13 +5,19 @@
 //!
 //! Jobs wait in lanes, one for each handler, set of labels and queue. Each route keeps the heads of its lanes in order, so the
 //! cost of a claim depends on the names in it and on the jobs that it gets. The lanes of a queue that is paused or has reached a
-//! limit are kept up to date, but are in no such order.
+//! limit are kept up to date, but are in no such order. The exception is a few queues with many routes, which claims skip: at its
+//! limit, a queue closes and opens with every job.
 
 use raftdeck_machine::{Map, Set, footprint};
 use raftdeck_types::{JobId, Name};
 
 use super::sorted::Sorted;
 use crate::job::Job;
+
+/// A queue with more routes stays in their orders when it closes.
+const FEW_ROUTES: usize = 8;
+/// Most closed queues that a claim has to skip.
+const LINGERING_MAX: usize = 32;
 
 /// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +45,7 @@ impl Place {
 pub(crate) struct Route {
     /// By queue. No lane is empty.
     pub(crate) lanes: Map<Name, Lane>,
-    /// The open queues, by name and by their first jobs.
+    /// The open and the lingering queues, by name and by their first jobs.
     pub(crate) open: Set<Name>,
     pub(crate) heads: Map<Place, Name>,
 }
@@ -70,11 +76,13 @@ pub(crate) struct Ready {
     pub(crate) routes: Map<Name, Route>,
     /// The queue and the route of each lane.
     by_queue: Set<(Name, Name)>,
-    /// The queues that give no job now.
+    /// The queues that give no job now, and are in no order.
     closed: Set<Name>,
+    /// Those that give none, but are still in the orders. Replicas may differ in this.
+    lingering: Set<Name>,
 }
 
-footprint!(Ready { routes, by_queue, closed });
+footprint!(Ready { routes, by_queue, closed, lingering });
 
 impl Ready {
     pub(crate) fn insert(&mut self, job: &Job) {
@@ -122,6 +130,29 @@ impl Ready {
 
     /// Records whether a queue gives jobs.
     pub(crate) fn set_open(&mut self, queue: &Name, is_open: bool) {
+        if is_open {
+            self.lingering.remove(queue);
+            self.move_heads(queue, true);
+        } else if !self.closed.contains(queue) && !self.lingering.contains(queue) {
+            self.close(queue);
+        }
+    }
+
+    fn close(&mut self, queue: &Name) {
+        if self.routes_of_queue(queue).nth(FEW_ROUTES).is_none() {
+            self.move_heads(queue, false);
+            return;
+        }
+        if self.lingering.len() >= LINGERING_MAX
+            && let Some(other) = self.lingering.pop_first()
+        {
+            self.move_heads(&other, false);
+        }
+        self.lingering.insert(queue.clone());
+    }
+
+    /// Puts the lanes of a queue into the orders of their routes, or takes them out.
+    fn move_heads(&mut self, queue: &Name, is_open: bool) {
         let has_changed = if is_open { self.closed.remove(queue) } else { self.closed.insert(queue.clone()) };
         if !has_changed {
             return;

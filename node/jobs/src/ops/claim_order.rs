@@ -22,7 +22,7 @@ impl Jobs {
     pub fn claimable(&self, claim: &Claim) -> bool {
         let offer = self.offer(claim);
         if claim.queues.is_empty() {
-            offer.routes.iter().any(|route| !route.open.is_empty())
+            offer.routes.iter().any(|route| route.open.iter().any(|queue| self.is_open(queue)))
         } else {
             claim.queues.iter().any(|queue| self.is_open(queue) && offer.lanes(queue).next().is_some())
         }

@@ -66,3 +66,25 @@ fn a_limit_per_key_reaches_all_keys_in_steps_and_in_an_older_format_at_once() {
         assert_eq!(claimable, expected);
     }
 }
+
+#[test]
+fn a_saturated_queue_costs_the_same_with_ten_times_the_handlers() {
+    let work = |handlers: usize| {
+        let mut log = TestLog::with_steps_of(10);
+        log.try_submit(vec![job(); 3]).unwrap();
+        for number in 0..handlers {
+            log.submit(NewJob { handler: format!("other{number}").into(), ..job() });
+        }
+        let limits = QueueLimits { running: Some(1), ..QueueLimits::default() };
+        log.apply(Op::SetLimits(SetLimits { queue: "default".into(), limits }));
+        let before = raftdeck_machine::visits();
+        for _ in 0..2 {
+            let lease = log.claim();
+            assert!(!log.jobs().claimable(&claim_of(&[], &["h".into()])));
+            assert!(log.claim_from(&[], &["h"], 1).is_empty());
+            log.ack(lease, "").unwrap();
+        }
+        raftdeck_machine::visits() - before
+    };
+    assert!(work(500) <= 2 * work(50));
+}
