@@ -1,4 +1,5 @@
 //! The shares of users. Each group with queues has its own, so these calls go to all of them.
+//! A share is also set in group 1, where it limits keys.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ impl Client {
     pub async fn shares(&self, timeout: Duration) -> Result<Vec<ShareUsage>, ClientError> {
         let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
         let mut calls = Vec::new();
-        for client in self.of_each_group(timeout).await? {
+        for client in self.of_each_group(GroupSet::all, timeout).await? {
             calls.push(client.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list));
         }
         Ok(try_join_all(calls).await?.into_iter().flat_map(|reply| reply.users).collect())
@@ -31,7 +32,7 @@ impl Client {
     pub async fn set_share(&self, share: Share, timeout: Duration) -> Result<(), ClientError> {
         let set = |channel, request| async move { SharesClient::new(channel).set_share(request).await };
         let mut calls = Vec::new();
-        for client in self.of_each_group(timeout).await? {
+        for client in self.of_each_group(GroupSet::all_with_first, timeout).await? {
             calls.push(client.ask(timeout, Repeat::Allowed, share.clone(), set));
         }
         let outcomes = join_all(calls).await;
@@ -50,7 +51,7 @@ impl Client {
     ) -> Result<FreeShareReply, ClientError> {
         let free = |channel, request| async move { SharesClient::new(channel).free_share(request).await };
         let mut sum = FreeShareReply::default();
-        for client in self.of_each_group(timeout).await? {
+        for client in self.of_each_group(GroupSet::all, timeout).await? {
             loop {
                 let reply = client.ask(timeout, Repeat::Allowed, request.clone(), free).await;
                 let reply = reply.map_err(|error| failure(error, sum.keys + sum.jobs > 0))?;
@@ -65,13 +66,13 @@ impl Client {
         Ok(sum)
     }
 
-    async fn of_each_group(&self, timeout: Duration) -> Result<Vec<&Client>, ClientError> {
+    async fn of_each_group(&self, groups: fn(usize) -> GroupSet, timeout: Duration) -> Result<Vec<&Client>, ClientError> {
         // Unlike a session, this read is open to every role that may list shares, and needs no log entry.
         let one = async {
             let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
             self.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list).await.map(|_| vec![self])
         };
-        let several = |count| async move { Ok(GroupSet::all(count).iter().map(|group| self.of(group)).collect()) };
+        let several = |count| async move { Ok(groups(count).iter().map(|group| self.of(group)).collect()) };
         self.one_or_several(one, several).await
     }
 }

@@ -12,6 +12,12 @@ use crate::{ids::GroupId, plain::shown, wire};
 pub struct GroupSet(u64);
 
 impl GroupSet {
+    /// The groups that hold queues, and group 1.
+    #[must_use]
+    pub fn all_with_first(count: usize) -> GroupSet {
+        GroupId::all(count).collect()
+    }
+
     /// The groups that hold queues.
     #[must_use]
     pub fn all(count: usize) -> GroupSet {

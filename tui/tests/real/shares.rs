@@ -2,6 +2,7 @@
 
 use raftdeck_shared::{
     client::jobs,
+    etcd::etcdserverpb::{PutRequest, kv_client::KvClient},
     wire::{NewJob, SubmitRequest},
 };
 use raftdeck_test_support::cluster::Cluster;
@@ -31,4 +32,24 @@ async fn a_share_stops_one_user_until_an_admin_frees_it() {
     assert_eq!(cluster.run("share free shop --jobs").trim(), "forgot 1 key and terminated 1 job of user shop");
     submit(&shop, "b").await.unwrap();
     cluster.until("audit", "free the keys and jobs of user shop").await;
+}
+
+#[tokio::test]
+async fn a_share_limits_the_keys_of_group_1() {
+    let cluster = Cluster::with_options("--tls --nodes 1 --groups 3");
+    let [shop, mail] = ["shop", "mail"].map(|name| add_user(&cluster, name, "operator", &[]));
+    let put = async |token: &str, number: u8| {
+        let request = PutRequest { key: vec![number; 200].into(), ..PutRequest::default() };
+        KvClient::new(connect(&cluster, token)).put(request).await
+    };
+    for number in 1..30 {
+        put(&shop, number).await.unwrap();
+    }
+    cluster.run("share set shop --memory 5kB");
+    let refusal = put(&shop, 30).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::ResourceExhausted);
+    assert!(refusal.message().contains("user shop may add no keys"), "{refusal}");
+    put(&mail, 30).await.unwrap();
+    cluster.run("share set shop --memory 1MB");
+    put(&shop, 30).await.unwrap();
 }

@@ -151,6 +151,16 @@ impl Jobs {
         })
     }
 
+    /// Why a user may add no key and no key lease. Keys have no owner, so all `key_bytes` of the group count against its share, and
+    /// against half of the memory `limit`.
+    pub fn keys_refusal(&self, user: &str, key_bytes: u64, limit: u64) -> Option<String> {
+        let share = self.share(user).memory_bytes?.min(limit / 2);
+        (key_bytes >= share).then(|| {
+            let [held, share] = [key_bytes, share].map(size::format);
+            format!("user {user} may add no keys: all keys and their history hold {held}, its share is {share}")
+        })
+    }
+
     fn is_repeated(&self, job: &NewJob) -> bool {
         job.idempotency_key.as_deref().is_some_and(|key| self.keys.table.get(key).is_some())
     }

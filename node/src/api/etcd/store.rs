@@ -278,6 +278,9 @@ impl Store {
             let (action, bytes_max) = (action.clone(), self.context.budget.state_bytes / 4);
             self.query(move |keys| keys.check_values(&action, bytes_max)).await?.map_err(Status::resource_exhausted)?;
         }
+        if op.adds() {
+            self.check_share().await?;
+        }
         let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
         let _call = call.transpose().map_err(|_| too_many())?;
         let Some(mut record) = self.record_of(&op).map(Box::new) else {
@@ -292,6 +295,20 @@ impl Store {
         };
         record.end(&self.context, outcome);
         accepted(reply?)
+    }
+
+    /// This node checks the share, because the leader does not learn the user of a forwarded operation.
+    async fn check_share(&self) -> Result<(), Status> {
+        let Some(user) = self.caller.as_ref().and_then(|caller| caller.principal.user()).cloned() else { return Ok(()) };
+        let query = self.handle().query(move |replica, _| {
+            let state = replica.machine().service();
+            state.jobs.share(&user).memory_bytes?;
+            state.jobs.keys_refusal(&user, state.keys.least_memory_bytes(), replica.memory_use().limit)
+        });
+        match query.await.map_err(|_| stopped())? {
+            Some(refusal) => Err(Status::resource_exhausted(refusal)),
+            None => Ok(()),
+        }
     }
 
     /// Brings a change to the leader, and waits for its last piece.

@@ -32,7 +32,7 @@ pub(crate) struct SharesService(pub(crate) Forwarder);
 #[tonic::async_trait]
 impl Shares for SharesService {
     async fn list_shares(&self, request: Request<wire::ListSharesRequest>) -> Answer<wire::ListSharesReply> {
-        let group = self.group_of(&request)?;
+        let group = self.group_of(&request, GroupSet::all)?;
         let id = group.id().0;
         call::until_readable(&group.context, 0).await?;
         let users =
@@ -41,7 +41,7 @@ impl Shares for SharesService {
     }
 
     async fn set_share(&self, request: Request<wire::Share>) -> Answer<wire::SetShareReply> {
-        let group = self.group_of(&request)?;
+        let group = self.group_of(&request, GroupSet::all_with_first)?;
         let caller = Caller::of(&request);
         let wire::Share { user, memory_bytes, jobs } = request.into_inner();
         check_user(&user, &caller)?;
@@ -60,7 +60,7 @@ impl Shares for SharesService {
     }
 
     async fn free_share(&self, request: Request<wire::FreeShareRequest>) -> Answer<wire::FreeShareReply> {
-        let group = self.group_of(&request)?;
+        let group = self.group_of(&request, GroupSet::all)?;
         let caller = Caller::of(&request);
         let wire::FreeShareRequest { user, jobs, cursor } = request.into_inner();
         check_user(&user, &caller)?;
@@ -75,9 +75,9 @@ impl Shares for SharesService {
 }
 
 impl SharesService {
-    fn group_of<T>(&self, request: &Request<T>) -> Result<&Group, Status> {
+    fn group_of<T>(&self, request: &Request<T>, groups: fn(usize) -> GroupSet) -> Result<&Group, Status> {
         let router = &self.0.router;
-        Ok(router.for_groups(request, GroupSet::all(router.count()))?)
+        Ok(router.for_groups(request, groups(router.count()))?)
     }
 }
 
