@@ -66,7 +66,11 @@ impl Client {
         Ok(sum)
     }
 
-    async fn of_each_group(&self, groups: fn(usize) -> GroupSet, timeout: Duration) -> Result<Vec<&Client>, ClientError> {
+    async fn of_each_group(
+        &self,
+        groups: fn(usize) -> GroupSet,
+        timeout: Duration,
+    ) -> Result<Vec<&Client>, ClientError> {
         // Unlike a session, this read is open to every role that may list shares, and needs no log entry.
         let one = async {
             let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };

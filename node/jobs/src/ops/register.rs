@@ -87,7 +87,13 @@ impl Register {
 }
 
 /// If the table is too full, handlers that have had no worker for a long time make room.
-fn add_handlers(known: &mut Tracked<HandlerTable>, names: &[Name], now_ms: u64, payer: Option<&Name>, ledger: &mut Ledger) -> Result<(), WorkerRefusal> {
+fn add_handlers(
+    known: &mut Tracked<HandlerTable>,
+    names: &[Name],
+    now_ms: u64,
+    payer: Option<&Name>,
+    ledger: &mut Ledger,
+) -> Result<(), WorkerRefusal> {
     let size =
         |known: &Tracked<HandlerTable>| known.len() + names.iter().filter(|name| known.get(*name).is_none()).count();
     if size(known) > HANDLERS_MAX {

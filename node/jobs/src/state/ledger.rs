@@ -222,7 +222,14 @@ impl Ledger {
     }
 
     /// Counts jobs that are alike. The first in a queue or for a handler also pays for that.
-    pub(crate) fn count_jobs(&mut self, owner: &str, [route, queue]: [&str; 2], option_bytes: usize, events: usize, change: i64) {
+    pub(crate) fn count_jobs(
+        &mut self,
+        owner: &str,
+        [route, queue]: [&str; 2],
+        option_bytes: usize,
+        events: usize,
+        change: i64,
+    ) {
         let events = events.clamp(FREE_EVENTS, HISTORY_MAX);
         let data_bytes = option_bytes + COLD_EVENT_BYTES * (events - FREE_EVENTS);
         self.count(owner, Holding::Jobs, data_bytes + route.len() + queue.len(), change);

@@ -60,7 +60,10 @@ fn a_user_at_its_share_can_run_its_jobs_but_not_lease_them_all() {
     let mut log = with_share(Some(10_000), None);
     log.apply(submit("shop", vec![job(); 200]));
     let refusal = log.apply(submit("shop", vec![job()])).refusal().unwrap();
-    assert_eq!(refusal, "user shop holds 264.9 kB of memory (room for histories: 200, jobs: 200, handlers: 1), its share is 10.0 kB");
+    assert_eq!(
+        refusal,
+        "user shop holds 264.9 kB of memory (room for histories: 200, jobs: 200, handlers: 1), its share is 10.0 kB"
+    );
     let claim = by("shop", Op::Claim(Claim { max_jobs: 5, ..claim_of(&[], &["h".into()]) }));
     assert!(is_admitted(&log, &claim));
     log.apply(claim.clone());

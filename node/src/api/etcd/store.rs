@@ -299,7 +299,9 @@ impl Store {
 
     /// This node checks the share, because the leader does not learn the user of a forwarded operation.
     async fn check_share(&self) -> Result<(), Status> {
-        let Some(user) = self.caller.as_ref().and_then(|caller| caller.principal.user()).cloned() else { return Ok(()) };
+        let Some(user) = self.caller.as_ref().and_then(|caller| caller.principal.user()).cloned() else {
+            return Ok(());
+        };
         let query = self.handle().query(move |replica, _| {
             let state = replica.machine().service();
             state.jobs.share(&user).memory_bytes?;
