@@ -6,19 +6,21 @@
 use std::collections::BTreeMap;
 
 use raftdeck_machine::{Footprint as _, Map, Table, Tracked, digest, footprint};
-use raftdeck_types::Name;
+use raftdeck_types::{JobId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::shares::ShareTable;
 use crate::{
     index::ready::route,
     job::{Job, options::JobOption},
-    limits::LOG_LINE_BYTES_MAX,
+    limits::{HISTORY_MAX, LOG_LINE_BYTES_MAX, RESULT_BYTES_MAX},
 };
 
 /// The price of a job includes so many events of its history.
 pub(super) const FREE_EVENTS: usize = 2;
 const EVENT_BYTES: usize = 32;
+/// An event of a waiting job, which is packed.
+const COLD_EVENT_BYTES: usize = 20;
 
 /// The prices of options, without their names. Most have an entry in an index.
 const OPTION_BYTES: usize = 160;
@@ -40,10 +42,18 @@ pub enum Holding {
     Schedules,
     Leases,
     Workers,
+    /// Reserved for the events that a job may still get, because a failure or a snooze cannot be refused.
+    HistoryRoom,
+    /// Reserved for the result of each parent for which jobs wait, because an ack cannot be refused.
+    ResultRoom,
+    /// One for each schedule that has fired.
+    ScheduleHistories,
+    /// The handlers that a user with a share was the first to register.
+    RegisteredHandlers,
 }
 
 impl Holding {
-    pub const ALL: [Holding; 10] = [
+    pub const ALL: [Holding; 14] = [
         Self::Jobs,
         Self::Queues,
         Self::Handlers,
@@ -54,6 +64,10 @@ impl Holding {
         Self::Schedules,
         Self::Leases,
         Self::Workers,
+        Self::HistoryRoom,
+        Self::ResultRoom,
+        Self::ScheduleHistories,
+        Self::RegisteredHandlers,
     ];
 
     pub const fn as_str(self) -> &'static str {
@@ -68,11 +82,15 @@ impl Holding {
             Self::Schedules => "schedules",
             Self::Leases => "leases",
             Self::Workers => "workers",
+            Self::HistoryRoom => "room for histories",
+            Self::ResultRoom => "room for results",
+            Self::ScheduleHistories => "histories of schedules",
+            Self::RegisteredHandlers => "registered handlers",
         }
     }
 
     /// The price of one with so many bytes of names or data. Each index has its own copy of a name.
-    fn price(self, data_bytes: usize) -> u64 {
+    pub(super) fn price(self, data_bytes: usize) -> u64 {
         let (fixed, copies) = match self {
             Self::Jobs => (64, 1),
             Self::Queues => (640, 6),
@@ -82,6 +100,10 @@ impl Holding {
             Self::Results | Self::Workers => (300, 1),
             Self::Schedules => (1500, 1),
             Self::Leases => (700, 1),
+            Self::HistoryRoom => (0, 1),
+            Self::ResultRoom => (300 + RESULT_BYTES_MAX as u64, 0),
+            Self::ScheduleHistories => (100, 1),
+            Self::RegisteredHandlers => (150, 1),
         };
         fixed + copies * data_bytes as u64
     }
@@ -106,6 +128,13 @@ impl Usage {
 
     pub fn bytes(&self) -> u64 {
         self.0.iter().map(|amount| amount.bytes).sum()
+    }
+
+    /// Only what takes memory now.
+    pub(super) fn without_reserved(mut self) -> Usage {
+        self.0[Holding::HistoryRoom as usize] = Amount::default();
+        self.0[Holding::ResultRoom as usize] = Amount::default();
+        self
     }
 }
 
@@ -138,7 +167,7 @@ pub(crate) struct Ledger {
     pub(crate) charges: Tracked<ChargeTable>,
     /// The users that hold anything.
     pub(super) accounts: Map<Name, Usage>,
-    /// How many jobs a user has in a queue or for a handler, by the digest of these names.
+    /// How many jobs a user has in a queue, for a handler or waiting for a parent, by the digest of these names.
     uses: BTreeMap<u64, u64>,
     /// The user of the operation that is being applied.
     pub(crate) caller: Option<Name>,
@@ -183,27 +212,49 @@ impl Ledger {
         }
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
-            let events = EVENT_BYTES * job.history.len().saturating_sub(FREE_EVENTS);
-            self.count_jobs(owner, [&route(job), &job.queue], options + events, change);
+            self.count_jobs(owner, [&route(job), &job.queue], options, job.history.len(), change);
+            for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
+                if self.count_use(parent_key(owner, parent), change) {
+                    self.count(owner, Holding::ResultRoom, 0, change);
+                }
+            }
         }
     }
 
     /// Counts jobs that are alike. The first in a queue or for a handler also pays for that.
-    pub(crate) fn count_jobs(&mut self, owner: &str, [route, queue]: [&str; 2], data_bytes: usize, change: i64) {
+    pub(crate) fn count_jobs(
+        &mut self,
+        owner: &str,
+        [route, queue]: [&str; 2],
+        option_bytes: usize,
+        events: usize,
+        change: i64,
+    ) {
+        let events = events.clamp(FREE_EVENTS, HISTORY_MAX);
+        let data_bytes = option_bytes + COLD_EVENT_BYTES * (events - FREE_EVENTS);
         self.count(owner, Holding::Jobs, data_bytes + route.len() + queue.len(), change);
+        self.count(owner, Holding::HistoryRoom, COLD_EVENT_BYTES * (HISTORY_MAX - events), change);
         for (holding, queue) in [(Holding::Queues, queue), (Holding::Handlers, "")] {
-            let key = digest(&(owner, route, queue));
-            let jobs = self.uses.entry(key).or_default();
-            let was_unused = *jobs == 0;
-            *jobs = jobs.saturating_add_signed(change);
-            let is_unused = *jobs == 0;
-            if is_unused {
-                self.uses.remove(&key);
-            }
-            if was_unused != is_unused {
+            if self.count_use(digest(&(owner, route, queue)), change) {
                 self.count(owner, holding, route.len() + queue.len(), change.signum());
             }
         }
+    }
+
+    /// Returns whether these jobs are the first or the last that use a thing.
+    fn count_use(&mut self, key: u64, change: i64) -> bool {
+        let jobs = self.uses.entry(key).or_default();
+        let was_unused = *jobs == 0;
+        *jobs = jobs.saturating_add_signed(change);
+        let is_unused = *jobs == 0;
+        if is_unused {
+            self.uses.remove(&key);
+        }
+        was_unused != is_unused
+    }
+
+    pub(super) fn has_reserved_result(&self, user: &str, parent: JobId) -> bool {
+        self.uses.contains_key(&parent_key(user, parent))
     }
 
     /// Charges a user for a thing, instead of whoever has paid for it so far.
@@ -227,9 +278,19 @@ impl Ledger {
         }
     }
 
+    /// The bytes of data for which a thing is charged, if this user pays for it.
+    pub(crate) fn paid_bytes(&self, user: &str, holding: Holding, name: &Name) -> Option<usize> {
+        let charge = self.charges.get(&digest(&(holding, name)))?;
+        (charge.user.as_str() == user).then_some(charge.data_bytes)
+    }
+
     pub(crate) fn payer(&self, holding: Holding, name: &Name) -> Option<&Name> {
         self.charges.get(&digest(&(holding, name))).map(|charge| &charge.user)
     }
+}
+
+fn parent_key(user: &str, parent: JobId) -> u64 {
+    digest(&(Holding::ResultRoom, user, parent))
 }
 
 fn option_price(option: &JobOption, queue: &str) -> usize {

@@ -12,10 +12,13 @@ use super::{
     Jobs,
     ledger::{Holding, Ledger, Usage, user_of_worker},
 };
-use crate::{JobOption, NewJob, Op, Resume, Unique, Until};
+use crate::{ChangeSchedule, JobOption, NewJob, Op, Resume, ScheduleChange, Unique, Until};
 
 /// Leases, registrations and steps may each take one part in so many beyond a share.
 const ALLOWANCE: u64 = 4;
+
+/// The histories of a user's schedules get one part in so many of its share.
+const HISTORIES_PART: u64 = 4;
 
 /// How many kinds of holdings a refusal names.
 const NAMED_MAX: usize = 3;
@@ -58,6 +61,12 @@ impl Ledger {
         self.memory_refusal(user, |_, _| true)
     }
 
+    /// Whether the histories of a user's schedules must become shorter, so that they leave room for its jobs.
+    pub(super) fn has_long_histories(&self, user: &str) -> bool {
+        let share = self.shares.get(user).and_then(|share| share.memory_bytes);
+        share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORIES_PART)
+    }
+
     /// Refuses a user that is at its share of memory, if `is_spent` says the same of its allowance.
     fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<String> {
         let share = self.shares.get(user)?.memory_bytes?;
@@ -87,15 +96,20 @@ impl Jobs {
         if self.ledger.shares.is_empty() {
             return None;
         }
+        if let Some(refusal) = self.table_refusal(op) {
+            return Some(refusal);
+        }
         match op {
             Op::Owned(owned) => self.refusal_for(&owned.user, &owned.op),
             Op::Requeue(requeue) | Op::Resume(Resume { requeue, .. }) => {
                 self.ledger.refusal(requeue.job.options.owner()?, 1)
             }
+            Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
+                self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
+            }
             Op::Claim(claim) | Op::ClaimInTurn(claim) => {
                 self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
-                    // An ack cannot be refused, so the results that wait for children are bounded here.
-                    usage.of(Holding::Leases).bytes > share / ALLOWANCE || usage.of(Holding::Results).bytes > share
+                    usage.of(Holding::Leases).bytes > share / ALLOWANCE
                 })
             }
             Op::Register(register) if register.grows(self) => {
@@ -116,11 +130,35 @@ impl Jobs {
     /// Why the share of a user has no room for a submit or a schedule. A submit that is only repeated needs none.
     pub fn refusal_for(&self, user: &str, op: &Op) -> Option<String> {
         self.ledger.shares.get(user)?;
-        if !op.is_submit() {
-            return self.ledger.refusal(user, 0).filter(|_| op.new_jobs().next().is_some());
+        if let Op::SetSchedule(set) | Op::SetScheduleWith(set) = op.unowned() {
+            return self.ledger.refusal(user, 0).filter(|_| set.grows(self, user));
         }
         let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
-        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0)
+        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0).or_else(|| self.results_refusal(user, op))
+    }
+
+    /// One bulk can name parents with gigabytes of results, so the room for those may not cross the share.
+    fn results_refusal(&self, user: &str, op: &Op) -> Option<String> {
+        let share = self.share(user).memory_bytes?;
+        let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
+        let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
+        let unreserved = BTreeSet::from_iter(parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)));
+        let needed = unreserved.len() as u64 * Holding::ResultRoom.price(0);
+        let held = self.usage(user).bytes();
+        (needed > 0 && held + needed > share).then(|| {
+            let [held, needed, share] = [held, needed, share].map(size::format);
+            format!("user {user} holds {held} and needs {needed} for results of parents, its share is {share}")
+        })
+    }
+
+    /// Why a user may add no key and no key lease. Keys have no owner, so all `key_bytes` of the group count against its share, and
+    /// against half of the memory `limit`.
+    pub fn keys_refusal(&self, user: &str, key_bytes: u64, limit: u64) -> Option<String> {
+        let share = self.share(user).memory_bytes?.min(limit / 2);
+        (key_bytes >= share).then(|| {
+            let [held, share] = [key_bytes, share].map(size::format);
+            format!("user {user} may add no keys: all keys and their history hold {held}, its share is {share}")
+        })
     }
 
     fn is_repeated(&self, job: &NewJob) -> bool {
@@ -130,7 +168,7 @@ impl Jobs {
     /// Keys outlive their jobs by up to a day. So those of a user without a share get only half of the memory `limit`.
     pub(crate) fn default_share_refusal(&self, op: &Op, limit: u64) -> Option<String> {
         let Op::Owned(owned) = op else { return None };
-        let usage = self.usage(&owned.user);
+        let usage = self.usage(&owned.user).without_reserved();
         let kept_bytes = usage.of(Holding::IdempotencyKeys).bytes + usage.of(Holding::UniqueKeys).bytes;
         if kept_bytes < limit / 2 || self.share(&owned.user).memory_bytes.is_some() {
             return None;

@@ -60,7 +60,10 @@ fn a_user_at_its_share_can_run_its_jobs_but_not_lease_them_all() {
     let mut log = with_share(Some(10_000), None);
     log.apply(submit("shop", vec![job(); 200]));
     let refusal = log.apply(submit("shop", vec![job()])).refusal().unwrap();
-    assert_eq!(refusal, "user shop holds 16.9 kB of memory (jobs: 200, handlers: 1, queues: 1), its share is 10.0 kB");
+    assert_eq!(
+        refusal,
+        "user shop holds 264.9 kB of memory (room for histories: 200, jobs: 200, handlers: 1), its share is 10.0 kB"
+    );
     let claim = by("shop", Op::Claim(Claim { max_jobs: 5, ..claim_of(&[], &["h".into()]) }));
     assert!(is_admitted(&log, &claim));
     log.apply(claim.clone());
@@ -131,4 +134,109 @@ fn a_start_from_a_block_charges_each_user() {
     for user in ["shop", "mail"] {
         assert_eq!(jobs.usage(user), log.jobs().usage(user));
     }
+}
+
+#[test]
+fn a_job_that_keeps_failing_has_paid_for_its_history_at_its_submit() {
+    let mut log = with_share(Some(10_000), None);
+    log.apply(submit("shop", vec![job()]));
+    let at_submit = log.jobs().usage("shop").bytes();
+    for _ in 0..24 {
+        let lease = log.claim();
+        log.fail(lease).unwrap();
+        log.wait(10_000).tick();
+    }
+    assert_eq!(log.job(JobId(1)).history.len(), HISTORY_MAX);
+    assert_eq!(log.jobs().usage("shop").bytes(), at_submit + 32, "only the option for its notes is new");
+}
+
+#[test]
+fn children_reserve_room_for_results_and_results_stop_no_claim() {
+    let child_of = |parent| {
+        let after = JobOption::After { job: JobId(parent), if_failed: IfFailed::Cancel };
+        by("shop", Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![after])] }))
+    };
+    let mut log = with_share(Some(100_000), None);
+    log.apply(submit("shop", vec![job(); 2]));
+    for _ in 0..2 {
+        assert_eq!(log.apply(child_of(1)).refusal(), None, "siblings need one result");
+    }
+    assert!(log.apply(child_of(2)).refusal().unwrap().contains("needs 65.8 kB for results of parents"));
+    let parent = log.claim();
+    log.ack(parent, "short").unwrap();
+    assert_eq!(log.apply(child_of(2)).refusal(), None);
+
+    log.apply(Op::SetShare(SetShare { user: "shop".into(), share: Share { memory_bytes: Some(100), jobs: None } }));
+    assert!(log.jobs().usage("shop").of(Holding::Results).bytes > 100);
+    assert!(is_admitted(&log, &by("shop", Op::Claim(claim_of(&[], &["h".into()])))));
+}
+
+fn set_schedule(user: &str, name: &str, payload: &'static str) -> Op {
+    let schedule = Box::new(Schedule { job: NewJob { payload: payload.into(), ..job() }, ..every_5s(Overlap::Skip) });
+    by(user, SetSchedule { name: name.into(), schedule, replace: true }.into())
+}
+
+fn change_schedule(change: ScheduleChange) -> Op {
+    Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change })
+}
+
+#[test]
+fn at_the_share_a_schedule_can_stay_or_shrink_but_not_grow_or_backfill() {
+    let mut log = with_share(Some(1000), None);
+    log.apply(set_schedule("shop", "s", "ab"));
+    let admitted = ["a", "ab", "abc"].map(|payload| is_admitted(&log, &set_schedule("shop", "s", payload)));
+    assert_eq!(admitted, [true, true, false]);
+    assert!(!is_admitted(&log, &change_schedule(ScheduleChange::Backfill { from_ms: 0, until_ms: 5000 })));
+}
+
+#[test]
+fn a_schedule_without_a_payer_gets_one_who_also_pays_for_its_history() {
+    let mut log = with_share(Some(10_000), None);
+    log.schedule(every_5s(Overlap::Skip)).unwrap();
+    for user in ["shop", "mail"] {
+        log.apply(set_schedule(user, "s", ""));
+    }
+    for _ in 0..100 {
+        log.wait(5000).tick();
+    }
+    let history_bytes = |log: &TestLog| log.jobs().usage("shop").of(Holding::ScheduleHistories).bytes;
+    assert!((2300..2700).contains(&history_bytes(&log)), "a quarter of the share");
+    log.apply(change_schedule(ScheduleChange::Remove));
+    assert_eq!(history_bytes(&log), 0);
+}
+
+fn register(user: &str, worker: &str, handler: &str) -> Op {
+    by(user, Op::Register(Register { worker: worker.into(), handlers: vec![handler.into()], ..Register::default() }))
+}
+
+#[test]
+fn a_user_with_a_share_leaves_half_of_each_table() {
+    let rows: [fn(&str, &str) -> Op; 3] = [
+        |user, name| register(user, name, "h"),
+        |user, name| register(user, "w", name),
+        |user, name| set_schedule(user, name, ""),
+    ];
+    for row in rows {
+        let mut log = with_share(None, Some(1));
+        log.apply(Op::SetShare(SetShare { user: "mail".into(), share: Share { memory_bytes: None, jobs: Some(1) } }));
+        for number in 0..5000 {
+            let op = row("shop", &format!("n{number}"));
+            assert!(is_admitted(&log, &op));
+            log.apply(op);
+        }
+        assert!(!is_admitted(&log, &row("shop", "new")));
+        assert!(is_admitted(&log, &row("shop", "n0")));
+        assert!(is_admitted(&log, &row("mail", "new")));
+    }
+}
+
+#[test]
+fn freeing_forgets_the_handlers_that_have_no_worker() {
+    let mut log = with_share(None, Some(1));
+    log.apply(register("shop", "w", "old"));
+    log.apply(register("mail", "w", "other"));
+    log.wait(WORKER_TTL_MS).apply(register("shop", "w", "new"));
+    log.apply(Op::Free(Free { user: "shop".into(), terminates_jobs: false, from: FreeCursor::default() }));
+    assert_eq!(Vec::from_iter(log.jobs().handlers()), ["new", "other"]);
+    assert_eq!(log.jobs().usage("shop").of(Holding::RegisteredHandlers).count, 1);
 }
