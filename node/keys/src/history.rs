@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raftdeck_machine::{Feature, LogFormat};
 
 use crate::{
-    Event, KeyValue, Span,
+    CeleryUse, Event, KeyValue, Span,
     changes::{Changes, Values},
 };
 
@@ -23,6 +23,7 @@ pub(crate) struct History {
     pub(crate) key_count: usize,
     /// See [`KeyValue::bytes`].
     pub(crate) bytes: u64,
+    pub(crate) celery: CeleryUse,
     pub(crate) format: LogFormat,
 }
 
@@ -34,6 +35,7 @@ impl History {
             self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(place);
         }
         let newest = self.places.values().filter_map(|places| self.changes.get(*places.back()?));
+        newest.clone().for_each(|change| self.celery.replace(None, change));
         self.key_count = newest.filter(|change| !change.is_deleted()).count();
     }
 
@@ -41,6 +43,7 @@ impl History {
     pub(crate) fn add(&mut self, place: u64, change: KeyValue) {
         let places = self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1));
         let newest = places.back().and_then(|place| self.changes.get(*place));
+        self.celery.replace(newest, &change);
         self.key_count -= usize::from(newest.is_some_and(|newest| !newest.is_deleted()));
         self.key_count += usize::from(!change.is_deleted());
         self.bytes += change.bytes();

@@ -15,6 +15,7 @@
 
 mod absent;
 mod auth;
+mod celery;
 mod changes;
 mod cost;
 mod event;
@@ -43,6 +44,7 @@ mod watches;
 
 pub use self::{
     auth::{Access, Auth, AuthChange, Password, Rights, Sender, User},
+    celery::CeleryUse,
     changes::{CHANGE_TABLE, VALUE_TABLE},
     event::{Event, Events},
     import::Contents,

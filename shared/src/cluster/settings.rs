@@ -211,6 +211,8 @@ pub struct KeySettings {
     /// With so many keys and changes, new ones are refused. The memory budget may allow less.
     #[serde(deserialize_with = "super::units::mb")]
     pub store_mb: u64,
+    /// The part of `store_mb`, and of the memory for keys, that Celery's results may take.
+    pub celery_percent: u32,
     #[serde(deserialize_with = "super::units::bytes")]
     pub request_bytes_max: usize,
     #[serde(deserialize_with = "super::units::bytes")]
@@ -242,6 +244,7 @@ impl Default for KeySettings {
             token_ttl_s: 300,
             keep_for_s: 0,
             store_mb: 2_147,
+            celery_percent: 50,
             request_bytes_max: 3 << 19,
             reply_bytes_max: (1 << 31) - 1,
             txn_operations_max: 128,
@@ -262,10 +265,11 @@ impl KeySettings {
     }
 
     /// Each setting with a range: its name, its value, and the least and the greatest one.
-    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 10] {
+    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 11] {
         let most = u64::from(u32::MAX);
         [
             ("store_mb", self.store_mb, 1, most),
+            ("celery_percent", self.celery_percent.into(), 1, 100),
             // A request must fit into a message between nodes.
             ("request_bytes_max", self.request_bytes_max as u64, 1 << 10, 5 << 20),
             ("reply_bytes_max", self.reply_bytes_max as u64, self.request_bytes_max as u64, most),

@@ -1134,6 +1134,9 @@ pub struct ClaimedJob {
     /// the jobs of its `after`, in that order
     #[prost(message, repeated, tag = "16")]
     pub parents: ::prost::alloc::vec::Vec<ParentJob>,
+    /// how many attempts in a row, up to the last one, ended because their lease expired
+    #[prost(uint32, tag = "80")]
+    pub lost_attempts: u32,
 }
 /// A job after which another one runs. Its result is kept until that one has finished, even if the parent is deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

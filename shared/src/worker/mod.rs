@@ -25,6 +25,7 @@ mod lease;
 mod outcome;
 mod settle;
 mod slots;
+mod suspects;
 
 use std::{
     collections::BTreeMap,
@@ -53,6 +54,7 @@ use self::{
     lease::{GRACE, Lease, Leases, Renewal},
     settle::settle,
     slots::{Slot, Slots},
+    suspects::Suspects,
 };
 use crate::{
     client::{CLAIM_WAIT_MAX as AWAIT_MAX, Client, ClientError},
@@ -125,13 +127,21 @@ pub struct Worker {
     options: Options,
     handlers: BTreeMap<String, Handler>,
     settle_at_stop_max: Duration,
+    suspects: Suspects,
 }
 
 impl Worker {
     /// Creates a worker without handlers. Each worker of a cluster needs a name of its own.
     pub fn new(name: impl Into<String>, client: impl Into<Arc<Client>>, options: Options) -> Worker {
         let (name, client) = (name.into(), client.into());
-        Worker { name, client, options, handlers: BTreeMap::new(), settle_at_stop_max: SETTLE_AT_STOP_MAX }
+        Worker {
+            name,
+            client,
+            options,
+            handlers: BTreeMap::new(),
+            settle_at_stop_max: SETTLE_AT_STOP_MAX,
+            suspects: Suspects::new(),
+        }
     }
 
     /// Lets the time for giving jobs back at a shutdown follow the timing of a cluster.
@@ -382,9 +392,12 @@ impl Worker {
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
         let handler = self.handlers.get(&job.handler).cloned().ok_or_else(unknown);
         let client = Arc::clone(&self.client);
+        let admission = self.suspects.admit(&job);
         let job = Job::new(job, lease, Arc::clone(&client));
         async move {
+            let mut suspect = None;
             let work = AssertUnwindSafe(async {
+                suspect = admission?;
                 let _labels = tokio::select! {
                     biased;
                     labels = slot.labels() => labels,
@@ -405,6 +418,7 @@ impl Worker {
                 // Without renewals, a cluster that does not answer cannot keep the slot busy forever.
                 drop(renewal);
                 settle(&client, &job, outcome, job.lease().deadline()).await;
+                drop(suspect);
             };
             slot.free_after(end).await;
         }

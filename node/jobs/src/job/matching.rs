@@ -14,6 +14,7 @@ impl Job {
             handler: &self.handler,
             batch: self.options.batch().map_or("", |batch| batch),
             key: self.options.key().map_or("", |key| key),
+            unique: self.options.unique().map_or("", |unique| &unique.key),
             schedule: self.options.scheduled().map_or("", |(schedule, _)| schedule),
             worker: self.lease.as_ref().map_or("", |lease| &lease.worker),
             error: self.end.error.as_deref().unwrap_or_default(),

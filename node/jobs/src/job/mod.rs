@@ -205,6 +205,21 @@ impl Job {
         Some((self.history[claim].at_ms, end.map(|event| event.at_ms)))
     }
 
+    /// How many attempts in a row, up to the one before the running one, ended because their lease expired.
+    pub fn lost_attempts(&self) -> u32 {
+        let mut lost = 0;
+        for event in self.history.iter().rev() {
+            match event.what {
+                HistoryKind::LeaseExpired => lost += 1,
+                HistoryKind::Failed | HistoryKind::TimedOut => return lost,
+                _ => {}
+            }
+        }
+        // Snoozes may have pushed the ends out of the history. The error of the last attempt stays.
+        let is_last_lost = self.end.error.as_ref().is_some_and(|error| error.starts_with(transition::LEASE_EXPIRED));
+        if is_last_lost { self.attempt.saturating_sub(1) } else { lost }
+    }
+
     /// What the job waits for.
     pub fn conditions(&self) -> impl Iterator<Item = Condition> {
         self.options.iter().filter_map(|option| Some(option.condition(&self.queue)?.0))

@@ -48,6 +48,9 @@ pub struct ClaimedJob {
     /// From 1.
     pub attempt: u32,
     pub max_attempts: u32,
+    /// See [`Job::lost_attempts`]. It is not encoded, so that a reply has the bytes that it has in every release.
+    #[serde(skip)]
+    pub lost_attempts: u32,
     /// The lease expires here unless a heartbeat extends it. Log time, unix milliseconds.
     pub deadline_ms: u64,
     /// The attempt may take this long.
@@ -205,6 +208,7 @@ fn claimed(jobs: &Jobs, job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
         token,
         attempt: job.attempt,
         max_attempts: job.max_attempts,
+        lost_attempts: job.lost_attempts(),
         deadline_ms: jobs.skipped.to_log(lease.deadline_ms),
         timeout_ms: job.timeout_ms,
         queue: job.queue.clone(),
@@ -264,6 +268,7 @@ mod tests {
             backoff_ms: 5000,
             attempt: 1,
             max_attempts: 3,
+            lost_attempts: 0,
             deadline_ms: 31_000,
             timeout_ms: Some(9),
             queue: "default".into(),

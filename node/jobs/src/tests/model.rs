@@ -44,6 +44,7 @@ pub(crate) struct Row {
     pub(crate) new: NewJob,
     pub(crate) state: JobState,
     pub(crate) attempt: u32,
+    lost_attempts: u32,
     pub(crate) run_at_ms: u64,
     pub(crate) lease: Option<RowLease>,
     pub(crate) cancel_requested: bool,
@@ -405,6 +406,7 @@ impl Model {
             new: new.clone(),
             state,
             attempt: 0,
+            lost_attempts: 0,
             run_at_ms,
             lease: None,
             cancel_requested: false,
@@ -453,6 +455,7 @@ impl Model {
                 id: row.id,
                 token,
                 attempt: row.attempt,
+                lost_attempts: row.lost_attempts,
                 max_attempts: row.new.max_attempts,
                 deadline_ms,
                 timeout_ms: row.new.timeout_ms,
@@ -511,6 +514,7 @@ impl Model {
                     self.state_changed(job)
                 }
                 Ending::Fail(_, retry_after_ms, non_retryable) => {
+                    self.row(job).unwrap().lost_attempts = 0;
                     self.end_attempt(job, *retry_after_ms, *non_retryable)
                 }
             };
@@ -552,6 +556,10 @@ impl Model {
             }
             let id = row.id;
             if row.state == JobState::Running {
+                let row = self.row(id).unwrap();
+                let lease = row.lease.as_ref().unwrap();
+                let is_lost = lease.timeout_at_ms.is_none_or(|at_ms| at_ms > lease.deadline_ms);
+                row.lost_attempts = if is_lost { row.lost_attempts + 1 } else { 0 };
                 self.end_attempt(id, None, false);
             } else {
                 let has_expired = row.expires_ms().is_some_and(|at_ms| at_ms <= self.now_ms);

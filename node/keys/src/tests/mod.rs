@@ -1,6 +1,7 @@
 //! Tests of the store as a whole.
 
 mod absent;
+mod celery;
 mod format_4;
 mod model;
 mod pieces;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_keys::CeleryUse;
 use raftdeck_machine::Feature;
 use raftdeck_raft::{Index, RoleKind};
 use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS, KeySettings};
@@ -20,6 +21,7 @@ pub struct Guard {
     /// Selects further ones, which no error lists.
     pub is_unlisted: fn(&str) -> bool,
     store_bytes: u64,
+    celery_percent: u64,
 }
 
 impl Guard {
@@ -29,6 +31,7 @@ impl Guard {
             declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect(),
             is_unlisted: |name| name == BENCH_HANDLER,
             store_bytes: keys.store_bytes(),
+            celery_percent: keys.celery_percent.into(),
         }
     }
 
@@ -46,12 +49,23 @@ impl Guard {
         let checked = checked.and_then(|()| self.check_handlers(replica, op));
         let adds_keys = matches!(op, Op::Keys(op) if op.adds());
         let full = adds_keys.then(|| replica.machine().service().keys.full(self.store_bytes)).flatten();
+        let full = full.or_else(|| self.beyond_celery_quota(replica, op));
         let checked = checked.and(full.map_or(Ok(()), |why| Err(Refused::Full(why))));
         // A follower may be behind, so the leader has the last word.
         let raft = replica.raft();
         checked.map_err(|why| {
             if raft.role() == RoleKind::Leader { why } else { Refused::NotLeader { leader: raft.leader() } }
         })
+    }
+
+    fn beyond_celery_quota(&self, replica: &Replica, op: &Op) -> Option<String> {
+        let Op::Keys(op) = op else { return None };
+        if !op.adds_to_celery() {
+            return None;
+        }
+        let part = |whole: u64| whole / 100 * self.celery_percent;
+        let quota = CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(replica.memory_use().limit) };
+        replica.machine().service().keys.celery_refusal(op, quota)
     }
 
     /// A job with a mistyped handler would wait forever.

@@ -372,7 +372,11 @@ impl Service for State {
             Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
                 matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs, keys))
             }
-            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => Some(with(keys, jobs)),
+            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
+                // Celery's results must not use up the reserve of locks.
+                let results = if op.adds_to_celery() { 0 } else { self.keys.celery_use().memory_bytes.min(keys) };
+                Some(with(keys - results, jobs + results))
+            }
             _ => None,
         }
     }

@@ -294,6 +294,7 @@ mod tests {
             steps,
             needs,
             backoff_ms: 0,
+            lost_attempts: 0,
         }];
         operator.pauses.insert(Index(5), 1);
         operator.resumes.insert(Index(9));

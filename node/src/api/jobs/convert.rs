@@ -92,6 +92,7 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         token: job.token.0,
         attempt: job.attempt,
         max_attempts: job.max_attempts,
+        lost_attempts: job.lost_attempts,
         deadline_ms: job.deadline_ms,
         timeout_ms: job.timeout_ms.unwrap_or_default(),
         queue: job.queue.into(),

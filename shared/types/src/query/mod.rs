@@ -47,6 +47,7 @@ enum NameField {
     Handler,
     Batch,
     Key,
+    Unique,
     Schedule,
     /// The [`error_pattern`] of its error.
     Cause,

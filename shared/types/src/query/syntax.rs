@@ -23,12 +23,13 @@ enum Field {
     Number(NumberField),
 }
 
-const FIELDS: [(&str, Field); 18] = [
+const FIELDS: [(&str, Field); 19] = [
     ("state", Field::State),
     ("queue", Field::Name(NameField::Queue)),
     ("handler", Field::Name(NameField::Handler)),
     ("batch", Field::Name(NameField::Batch)),
     ("key", Field::Name(NameField::Key)),
+    ("unique", Field::Name(NameField::Unique)),
     ("schedule", Field::Name(NameField::Schedule)),
     ("cause", Field::Name(NameField::Cause)),
     ("error", Field::Text(TextField::Error)),

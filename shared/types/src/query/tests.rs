@@ -9,6 +9,7 @@ const JOB: JobFields<'_> = JobFields {
     handler: "send",
     batch: "",
     key: "ann",
+    unique: "",
     schedule: "",
     worker: "",
     error: "Bad API key 12345678",

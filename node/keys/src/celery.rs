@@ -1,0 +1,91 @@
+//! The quota of the keys in which the Python package stores Celery's results and chords.
+//!
+//! Results that no one reads would fill the store, and stop the locks of all other programs. So they may take only a part of it.
+//! The leader checks that before it proposes a write; applying an entry does not depend on it.
+
+use crate::{Action, KeyValue, Keys, Op, Put, limits::KEPT_VALUE_BYTES_MAX};
+
+const FOLDER: &[u8] = b"celery/";
+
+/// These folders have one key for each exchange or binding. Workers need them to start and for remote control.
+const EXEMPT_FOLDERS: [&[u8]; 2] = [b"broadcasts", b"bindings"];
+
+/// The first byte of a value that tells a caller that its result was refused.
+const NOTICE: u8 = b'!';
+
+/// One part in so many of the quota is only for notices.
+const RESERVE_SHARE: u64 = 8;
+
+/// What the present values of Celery's keys take. Their history does not count, because it is compacted when the store gets tight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CeleryUse {
+    pub store_bytes: u64,
+    pub memory_bytes: u64,
+}
+
+impl CeleryUse {
+    fn of(change: &KeyValue) -> CeleryUse {
+        if change.is_deleted() || !is_counted(&change.key) {
+            return CeleryUse::default();
+        }
+        let on_disk = change.value_bytes().saturating_sub(KEPT_VALUE_BYTES_MAX) as u64;
+        CeleryUse { store_bytes: change.bytes(), memory_bytes: change.bytes() - on_disk }
+    }
+
+    /// Counts a change of a key in place of the one before it.
+    pub(crate) fn replace(&mut self, before: Option<&KeyValue>, change: &KeyValue) {
+        let old = before.map(CeleryUse::of).unwrap_or_default();
+        let new = CeleryUse::of(change);
+        self.store_bytes = self.store_bytes + new.store_bytes - old.store_bytes;
+        self.memory_bytes = self.memory_bytes + new.memory_bytes - old.memory_bytes;
+    }
+}
+
+impl Keys {
+    pub fn celery_use(&self) -> CeleryUse {
+        self.history.celery
+    }
+
+    /// Why an operation that [adds to Celery's keys](Op::adds_to_celery) is refused with this quota, if it is.
+    pub fn celery_refusal(&self, op: &Op, quota: CeleryUse) -> Option<String> {
+        let has_result = op.has_put(&|put| put.value.first().is_some_and(|mark| *mark != NOTICE));
+        let check = |what: &str, used: u64, quota: u64| {
+            let limit = if has_result { quota - quota / RESERVE_SHARE } else { quota };
+            (used >= limit)
+                .then(|| format!("Celery's results take {used} bytes of {what}, the limit is {limit} (celery_percent)"))
+        };
+        let used = self.celery_use();
+        check("the store", used.store_bytes, quota.store_bytes)
+            .or_else(|| check("memory", used.memory_bytes, quota.memory_bytes))
+    }
+}
+
+impl Op {
+    /// Whether it may put a key that counts towards Celery's quota.
+    pub fn adds_to_celery(&self) -> bool {
+        self.has_put(&|put| is_counted(&put.key))
+    }
+
+    fn has_put(&self, matches: &impl Fn(&Put) -> bool) -> bool {
+        matches!(self.split().1, Op::Do(action) | Op::Large(action) if has_put(action, matches))
+    }
+}
+
+fn has_put(action: &Action, matches: &impl Fn(&Put) -> bool) -> bool {
+    match action {
+        Action::Put(put) => matches(put),
+        Action::Txn(txn) => txn.actions().any(|inner| has_put(inner, matches)),
+        Action::Range(_) | Action::Delete(_) => false,
+    }
+}
+
+/// A key is `celery/KIND/..`, `celery/apps/NAME/KIND/..` or `celery/queues/NAME/KIND/..`.
+fn is_counted(key: &[u8]) -> bool {
+    let Some(path) = key.strip_prefix(FOLDER) else { return false };
+    let mut folders = path.split(|byte| *byte == b'/');
+    let kind = match folders.next() {
+        Some(b"apps" | b"queues") => folders.nth(1),
+        kind => kind,
+    };
+    !kind.is_some_and(|kind| EXEMPT_FOLDERS.contains(&kind))
+}
