@@ -4,6 +4,7 @@
 
 The tasks do next to nothing, are acknowledged late, and store no result. RabbitMQ gets a quorum queue and publisher
 confirms. A turn sends tasks without a worker, lets a worker run them, and then sends as many again while it runs.
+At last, one producer sends a group of 1,000.
 """
 
 # mypy: disable-error-code="import-untyped"
@@ -20,9 +21,10 @@ import uuid
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, group
 
 TURN_WITHIN = 600.0  # seconds
+GROUP_TASKS = 1000
 
 app = Celery("compare")
 app.conf.update(task_acks_late=True, task_ignore_result=True, worker_enable_remote_control=False)
@@ -44,6 +46,12 @@ def send(file: str, tasks: int) -> None:
         task.delay(file)
 
 
+def send_group(file: str) -> float:
+    started = time.monotonic()
+    group(task.s(file) for _ in range(GROUP_TASKS)).delay()
+    return GROUP_TASKS / (time.monotonic() - started)
+
+
 def wait_for(file: str, tasks: int) -> float:
     deadline = time.monotonic() + TURN_WITHIN
     while (runs := os.path.getsize(file)) < tasks:
@@ -54,7 +62,7 @@ def wait_for(file: str, tasks: int) -> float:
 
 
 def turn(url: str, options: argparse.Namespace) -> list[float]:
-    """Returns the rates of sending, of running, and of both at once."""
+    """Returns the rates of sending, of running, of both at once, and of sending a group."""
     os.environ.update(CELERY_BROKER_URL=url, COMPARE_QUEUE=f"compare-{uuid.uuid4().hex[:8]}", PYTHONWARNINGS="ignore")
     senders, share = options.producers, options.tasks // options.producers
     tasks = senders * share
@@ -81,9 +89,10 @@ def turn(url: str, options: argparse.Namespace) -> list[float]:
                 started = wait_for(runs.name, early)
                 rates.append(tasks / (wait_for(runs.name, early + tasks) - started))
                 started = produce(share)
-                return [*rates, tasks / (wait_for(runs.name, early + 2 * tasks) - started)]
+                rates.append(tasks / (wait_for(runs.name, early + 2 * tasks) - started))
             finally:
                 worker.terminate()
+        return [*rates, producers.submit(send_group, runs.name).result()]
 
 
 def main() -> None:
@@ -102,7 +111,7 @@ def main() -> None:
             rates.append(turn(url, options))
             print(url.partition(":")[0], *map(round, rates[-1]), file=sys.stderr)
     print(f"Tasks per second: the median of {options.rounds} turns, and their range.\n")
-    print("| broker | send | run | both at once |\n|---|---|---|---|")
+    print("| broker | send | run | both at once | send a group |\n|---|---|---|---|---|")
     for url, rates in turns.items():
         columns = zip(*rates, strict=True)
         cells = [f"{statistics.median(rate):,.0f} ({min(rate):,.0f} to {max(rate):,.0f})" for rate in columns]

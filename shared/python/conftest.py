@@ -3,8 +3,8 @@
 import pytest
 from raftdeck import Client
 
-# It runs only if it is named, as in .ci/full.
-collect_ignore = ["test_celery_kills.py"]
+# These run only if they are named, as in .ci/full.
+collect_ignore = ["test_celery_kills.py", "test_uwsgi.py"]
 
 
 @pytest.fixture(scope="module")

@@ -2,77 +2,17 @@
 
 import os
 import signal
-import subprocess
-import sys
-import tempfile
 import time
-from contextlib import suppress
-from pathlib import Path
 
 import pytest
-from celery import Celery, chain, chord, group
+from celery import chain, chord, group
 from celery.exceptions import ChordError
-from celery_app import add, app, flaky, grow, note, reject, replaced, sleep, text, total
+from celery_app import add, app, flaky, grow, length, note, reject, replaced, sleep, text, total
+from celery_workers import Workers, children, other_app
 from kombu.exceptions import EncodeError, OperationalError
 from local_cluster import TIMEOUT, until
-from raftdeck import Refused, wire
+from raftdeck import Client, Refused, Unknown, wire
 from test_worker import events
-
-HERE = Path(__file__).resolve().parent
-
-
-class Workers:
-    """Starts workers of the application, and reads which tasks they have run."""
-
-    def __init__(self, url):
-        self.url, self.processes = url, []
-        self.folder = tempfile.TemporaryDirectory(prefix="raftdeck-celery-")
-        self.file = Path(self.folder.name, "runs")
-        self.file.touch()
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        for process in self.processes:
-            self.kill(process)
-        self.folder.cleanup()
-
-    def start(self, *options):
-        environment = {"CELERY_BROKER_URL": self.url, "CELERY_RESULT_BACKEND": self.url, "RUNS": str(self.file)}
-        command = [sys.executable, "-m", "celery", "-q", "-A", "celery_app", "worker", "-l", "critical", "-c", "2"]
-        command += ["-n", f"w{len(self.processes)}@test", *options]
-        environment |= {**os.environ, "PYTHONWARNINGS": "ignore"}
-        self.processes.append(subprocess.Popen(command, cwd=HERE / "tests", env=environment, start_new_session=True))
-        return self.processes[-1]
-
-    def kill(self, process, with_agent=True):
-        """With its agent, that is like the end of its machine."""
-        if process.poll() is None:
-            for pid in [*(children(process, True) if with_agent else []), -process.pid]:
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            process.wait()
-
-    def runs(self):
-        return self.file.read_text().splitlines()
-
-
-def children(process, is_agent):
-    """Returns the ids of the agent of a worker, or those of its pool."""
-    found = []
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            parent, own_group = map(int, (folder / "stat").read_text().rpartition(")")[2].split()[1:3])
-            if parent == process.pid and (own_group != parent) == is_agent:
-                found.append(int(folder.name))
-    return found
-
-
-def other_app(url, **settings):
-    own = Celery(broker=url, backend="raftdeck://", set_as_current=False)
-    own.conf.update(settings)
-    return own
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -181,13 +121,35 @@ def test_a_lease_lasts_while_a_task_holds_the_gil_and_while_the_worker_stops(cli
     assert (waiting.state, waiting.attempt) == (wire.JOB_STATE_AVAILABLE, 0)
 
 
-def test_a_worker_replaces_its_agent(name, workers, jobs, own_worker):
-    sleep.apply_async([1], queue=name)
-    worker = own_worker()
-    until(lambda: "sleep 1" in workers.runs())
-    os.kill(children(worker, is_agent=True)[0], signal.SIGKILL)
-    assert add.apply_async((2, 3), queue=name).get(TIMEOUT) == 5
-    until(lambda: len(jobs("completed")) == 2)
+def test_a_worker_replaces_its_keeper(workers):
+    (keeper,) = children(workers.processes[0], is_keeper=True)
+    os.kill(keeper, signal.SIGKILL)
+    assert add.delay(2, 3).get(TIMEOUT) == 5
+    until(lambda: set(children(workers.processes[0], is_keeper=True)) - {keeper})
+
+
+def test_a_group_shares_requests_and_a_generator_is_not_held_back(name, jobs):
+    def parts():
+        yield from (add.s(n, n).set(queue=name) for n in range(60))
+        until(jobs)
+
+    chord(parts(), total.s())()
+    assert len({job.submit_index for job in jobs()}) < len(jobs()) == 60
+
+
+def test_a_message_that_kombu_repeats_is_one_job_but_a_task_id_can_be_used_again(name, jobs, monkeypatch):
+    send, errors = Client._send, [Unknown("lost")]
+
+    def lose_a_reply(client, address, request, *times):
+        reply = send(client, address, request, *times)
+        if isinstance(request, wire.SubmitRequest) and errors:
+            raise errors.pop()
+        return reply
+
+    monkeypatch.setattr(Client, "_send", lose_a_reply)
+    for count in (1, 2):
+        add.apply_async((1, 1), task_id=name, queue=name)
+        assert (len(jobs()), errors) == (count, [])
 
 
 def test_what_is_rejected_or_is_no_message_is_discarded(client):
@@ -223,6 +185,7 @@ def test_results_expire_and_a_success_stays(name, workers):
 
 def test_large_values():
     assert list(map(len, group([text.s(1400000) for _ in range(4)])().get(TIMEOUT))) == [1400000] * 4
+    assert chord([text.s(400_000) for _ in range(4)], length.s())().get(TIMEOUT) == 1_600_000
     with pytest.raises(EncodeError, match=r"at most 1500000 bytes, got 2000\d+"):
         text.delay(2_000_000).get(TIMEOUT)
     with pytest.raises(Refused, match="payload.*1048576"):
@@ -232,7 +195,7 @@ def test_large_values():
 def test_mistakes_are_named(workers):
     for url, error in [
         ("raftdeck://127.0.0.1", "HOST:PORT.*'127.0.0.1'"),
-        ("raftdeck://127.0.0.1:1/0", "HOST:PORT.*'127.0.0.1:1/0'"),
+        ("raftdeck://127.0.0.1:1/a;raftdeck://127.0.0.1:1/b", "same name .* a and b"),
         ("raftdeck://guest:secret@127.0.0.1:1", "no user or password"),
         (f"{workers.url}&lease=0", "1 to 86400 for lease, got '0'"),
         (f"{workers.url}&leese=5", "got 'leese'"),

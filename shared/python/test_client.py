@@ -10,15 +10,12 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from unittest import mock
 
-import grpc
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Client, Discard, LockLost, Refused, Worker, groups, wire
-from raftdeck.stream import Stream
+from raftdeck import AsyncClient, Client, Discard, LockLost, Refused, Worker, wire
 from test_processes import FORKS
 
 HERE = Path(__file__).resolve().parent
@@ -47,20 +44,6 @@ def test_the_async_client_has_each_method():
     assert missing == {"group_count", "in_group"}
 
 
-def test_all_threads_and_groups_share_one_stream_to_each_node(cluster, name):
-    with Client(cluster.addresses()) as client, ThreadPoolExecutor(32) as threads:
-
-        def submit(number):
-            return client.submit(name, str(number), queue=f"q{number % 8}", allow_unknown_handler=True).id
-
-        list(threads.map(submit, range(320)))  # This opens the sessions and the streams.
-        with mock.patch.object(Stream, "call", autospec=True, side_effect=Stream.call) as call:
-            ids = list(threads.map(submit, range(320)))
-        assert call.call_count >= 320
-        assert len({arguments.args[0] for arguments in call.call_args_list}) <= 3
-        assert [client.get(job).payload for job in ids] == [b"%d" % number for number in range(320)]
-
-
 def test_a_worker_claims_while_its_ack_has_no_answer_and_learns_of_a_refusal(cluster, name, cleanup, caplog, submit):
     second_runs = threading.Event()
 
@@ -80,20 +63,6 @@ def test_a_worker_claims_while_its_ack_has_no_answer_and_learns_of_a_refusal(clu
         cleanup.callback(worker.stop)
         assert second_runs.wait(TIMEOUT)
         until(lambda: any("cannot settle job" in line for line in caplog.messages))
-
-
-def test_a_call_that_times_out_does_not_end_the_others_on_its_stream(client, name):
-    claim = {"worker": "w", "queues": [name], "handlers": [name], "max_jobs": 1, "lease_ms": 10_000}
-    client.call(wire.ClaimRequest(**claim))
-    client = client.in_group(groups.of_queues([name], 3).pop())
-    stream = Stream(client._leader, None, [], time.monotonic() + TIMEOUT)
-    with ThreadPoolExecutor() as threads:
-        patient = threads.submit(stream.call, wire.ClaimRequest(**claim, wait_ms=1500), client._group, TIMEOUT)
-        until(lambda: stream._waiters)
-        with pytest.raises(grpc.RpcError):
-            stream.call(wire.ClaimRequest(**claim, wait_ms=1500), client._group, 0.1)
-        assert stream.has_ended()
-        assert list(patient.result().jobs) == []
 
 
 def test_the_handler_of_a_signal_can_call_while_its_thread_waits_for_an_answer(client, name, cleanup, submit):
@@ -144,7 +113,7 @@ def test_an_async_lock_admits_up_to_its_limit(cluster, client, name):
     async def compete():
         await asyncio.gather(*(hold(0.5) for _ in range(5)))
         async with async_client.lock(name, limit=2), async_client.lock(name, limit=2):
-            with pytest.raises(TimeoutError):
+            with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(hold(0), 0.3)
             with pytest.raises(Refused, match="limit 2, not 1"), client.lock(name):
                 pass
@@ -189,7 +158,7 @@ def test_a_retry_with_force_does_not_wait(client):
 
 def test_a_handler_learns_the_time_of_its_schedule(client, name, start):
     start(lambda job: f"{job.schedule} {job.scheduled_at.isoformat()}")
-    start, hour = datetime(2024, 1, 1, tzinfo=UTC), timedelta(hours=1)
+    start, hour = datetime(2024, 1, 1, tzinfo=timezone.utc), timedelta(hours=1)
     options = {"jitter": hour / 36_000, "allow_unknown_handler": True, "overlap": "allow"}
     until(lambda: name in str(client.workers()))
     client.set_schedule("new-year", "@yearly", name, **options)
@@ -241,8 +210,6 @@ def test_credentials_may_have_a_byte_order_mark_and_wrong_ones_are_named(own_clu
     for given in ({"token_file": token}, {"token": token.read_text("utf-8")}):
         with Client(address, ca=ca, **given) as client:
             assert client.get(client.submit("echo", "hi").id).payload == b"hi"
-            with mock.patch.object(client, "_exchange", side_effect=AssertionError("not on the stream")):
-                client.submit("echo", "hi")
     for files, error in [
         ({"ca": f"{ca}.absent"}, "cannot read the ca file: No such file.*ca.crt.absent"),
         ({"ca": ca, "token_file": secure.folder}, "cannot read the token file: Is a directory"),

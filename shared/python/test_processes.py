@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import pytest
@@ -42,11 +42,11 @@ sys.exit(any([os.waitpid(pid, 0)[1] for pid in children]))
 """
 
 WORKER = """
-import ctypes, multiprocessing, sys, time
+import ctypes, multiprocessing, os, sys, time
 import raftdeck.worker
 from raftdeck import Client, Worker
 raftdeck.worker.STUCK_AFTER = 0.1
-worker = Worker(Client(sys.argv[1]), concurrency=8 if "gil" in sys.argv else 1, lease=3, grace=600)
+worker = Worker(Client(sys.argv[1]), concurrency=8 if {"gil", "crash"} & {*sys.argv} else 1, lease=3, grace=600)
 
 def pool(job):
     with multiprocessing.get_context("fork").Pool(2) as processes:
@@ -56,6 +56,12 @@ def pool(job):
 def gil(job):
     ctypes.PyDLL(None).sleep(int(job.payload))
     job.sleep(1)
+
+def crash(job):
+    time.sleep(0.3)
+    if job.payload:
+        os._exit(1)
+    time.sleep(0.3)
 
 def hang(job):
     if job.payload:
@@ -145,6 +151,16 @@ def test_a_worker_that_is_suspended_or_killed_loses_its_lease(client, name, spaw
         worker, job = spawn(name, "hang"), running_job(client, name)
         os.kill(worker.pid, number)
         until(lambda job=job: client.get(job).state != wire.JOB_STATE_RUNNING)
+
+
+def test_a_job_that_kills_its_worker_takes_no_other_with_it(client, name, spawn):
+    options = {"max_attempts": 2, "retry_delay_ms": 1, "allow_unknown_handler": True}
+    guilty, *others = client.submit_bulk(name, ["guilty", "", ""], **options)
+    for _ in range(2):
+        assert spawn(name, "crash").wait(TIMEOUT) == 1
+    spawn(name, "crash")
+    assert {client.wait(job.id, TIMEOUT).state for job in others} == {wire.JOB_STATE_COMPLETED}
+    assert client.wait(guilty.id, TIMEOUT).state == wire.JOB_STATE_DISCARDED
 
 
 def test_a_worker_says_that_it_is_stuck(client, name, cleanup, spawn, run_job):
@@ -258,11 +274,11 @@ def test_a_refusal_passes_between_processes(client):
 
 
 def test_times_and_names_are_not_misread(client):
-    job = client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=UTC), needs="gpu").id
+    job = client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=timezone.utc), needs="gpu").id
     assert (client.get(job).run_at_ms, client.get(job).needs) == (4070908800000, ["gpu"])
     with pytest.raises(ValueError, match="not seconds"):
         client.submit("echo", run_at_ms=int(time.time()))
     with pytest.raises(TypeError, match="time zone"):
-        client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=UTC).replace(tzinfo=None))
+        client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=timezone.utc).replace(tzinfo=None))
     with pytest.raises(TypeError, match="timedelta"):
         client.submit("echo", delay=5)

@@ -3,11 +3,18 @@
 import json
 import os
 import subprocess
+import sys
 import time
-import tomllib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
+
+if sys.version_info >= (3, 11):
+    import tomllib
+    from typing import Self
+else:
+    import tomli as tomllib
+    from typing_extensions import Self
 
 T = TypeVar("T")
 Word = str | Path

@@ -2,20 +2,22 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial, wraps
+from functools import wraps
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from google.protobuf.message import Message
+from typing_extensions import Self
 
 from . import jobs_pb2 as wire
-from .client import FINISHED, WAIT_PAUSE, Client, NotDone
-from .forks import PerProcess
+from .client import TIMEOUT, Client
+from .errors import NotDone
+from .steps import run_async, steps_of
+
+__all__ = ["AsyncClient", "Client", "NotDone", "wire"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
-
-# Calls at a time. Further ones wait for their turn.
-CALLS_MAX = 64
 
 
 def _awaitable(
@@ -23,8 +25,7 @@ def _awaitable(
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, R]]:
     @wraps(method)
     async def call(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> R:
-        run = partial(method, self.client, *args, **kwargs)
-        return await asyncio.get_running_loop().run_in_executor(self._threads.get(), run)
+        return await run_async(steps_of(method)(self.client, *args, **kwargs))
 
     return call
 
@@ -44,7 +45,6 @@ class AsyncClient:
     ) -> None:
         self.client = Client(addresses, ca=ca, cert=cert, key=key, token=token, token_file=token_file)
         self.lock = self.client.lock  # for `async with`
-        self._threads = PerProcess(lambda: ThreadPoolExecutor(CALLS_MAX, "raftdeck"))
 
     async def __aenter__(self) -> Self:
         return self
@@ -52,20 +52,16 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def wait(self, job_id: int, timeout: float | None = None) -> wire.Job:
-        """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
-        async with asyncio.timeout(timeout):
-            while True:
-                try:
-                    if (job := await self._get_finished(job_id)).state in FINISHED:
-                        return job
-                except NotDone:
-                    pass  # The cluster may come back.
-                await asyncio.sleep(WAIT_PAUSE)
+    async def close(self) -> None:
+        """Closes the connections. A later call opens new ones."""
+        self.client.close()
+        await asyncio.sleep(0)
 
-    _get_finished = _awaitable(Client._get_finished)
-    call = _awaitable(Client.call)
-    close = _awaitable(Client.close)
+    async def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
+        """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
+        return await self.client._call_async(request, timeout)
+
+    wait = _awaitable(Client.wait)
     submit = _awaitable(Client.submit)
     submit_bulk = _awaitable(Client.submit_bulk)
     get = _awaitable(Client.get)

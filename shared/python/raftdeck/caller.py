@@ -1,84 +1,60 @@
-"""Sends requests to a cluster: it finds the leader and follows it.
+"""Sends requests to a cluster: it finds the leader and follows it. `Caller._attempts` is the only retry loop.
 
-Laws:
+Invariants:
 - each call ends by its deadline;
 - an operation is never done twice: all attempts at it are the same call of one session, and no two processes share one;
 - an operation that may have been done raises `Unknown`, never `NotDone` or `Refused`.
 """
 
 import copy
+import math
 import random
 import threading
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Mapping
+from contextlib import closing
 from pathlib import Path
-from typing import Any, Self, cast
+from typing import Any, NamedTuple, cast
 
-import grpc
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
+from typing_extensions import Self
 
-from . import credentials, groups
+from . import credentials, groups, keys_pb2
 from . import jobs_pb2 as wire
-from .forks import PerProcess, may_use_grpcio
-from .plain_grpc import Connections
-from .stream import NotSent, Streams
+from .errors import Error as Error
+from .errors import NotDone as NotDone
+from .errors import Refused as Refused
+from .errors import Unknown as Unknown
+from .forks import PerProcess
+from .plain_grpc import Failed, NotSent
+from .steps import Step, Steps, run, run_async, sleep, time_left
+from .transport import BULK_REQUESTS, Transport, wait_of
 
 # All times are in seconds.
 TIMEOUT = 10.0
-ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that has missed it
+ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that has missed it, up to the next one
+SLOW_ATTEMPT_MAX = 32.0
 PAUSE = 0.04  # between attempts
-PAUSE_FULL = 0.2  # between attempts at a cluster that is full
-
-METHODS = {
-    method.input_type.name: method
-    for service in wire.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
-}
-
-# Any node works these off. They have no session, so an attempt takes as long as it needs, and is not repeated.
-BULK_REQUESTS = (wire.BulkRequest, wire.RetryDependentsRequest)
+PAUSE_FULL = 0.2  # between attempts at a cluster that is full, or has been away for long
 
 # The attempt may have been done.
 UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
 # The node refused without a look at the session, so an earlier attempt may still have been done.
 NOT_ADMITTED = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED}
-# gRPC says only in words that it had no connection. If these change, `NotDone` becomes `Unknown`, which is safe.
-NEVER_SENT = ("failed to connect to all addresses", "errors resolving", "DNS resolution failed")
 
-OPTIONS = [
-    ("grpc.enable_retries", 0),  # The client must know of every attempt.
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.max_receive_message_length", -1),
-]
-
-_thread = threading.local()
+# In etcd's protocol, only the text tells this from a full store.
+TOO_MANY_REQUESTS = "etcdserver: too many requests"
 
 
-class Error(Exception):
-    """A request has failed."""
+class GiveUp(NamedTuple):
+    """The seconds after which a call ends before its deadline."""
+
+    if_full: float = math.inf
+    if_unreachable: float = math.inf  # No node accepts a connection.
 
 
-class NotDone(Error):
-    """Nothing was done: the request reached no node that could decide it."""
-
-
-class Refused(Error):
-    """Nothing was done: a node decided against the request."""
-
-    def __init__(self, code: Code, message: str) -> None:
-        super().__init__(message)
-        self.code = code
-
-    def __reduce__(self) -> tuple[type[Self], tuple[Code, str]]:
-        """A process pool pickles the errors of its children."""
-        return type(self), (self.code, str(self))
-
-
-class Unknown(Error):
-    """The request was sent and no reply came: it may have been done, or may be done later."""
+AT_DEADLINE = GiveUp()
 
 
 class Caller:
@@ -106,34 +82,15 @@ class Caller:
         given = {"ca": ca, "cert": cert, "key": key}
         files = {name: str(Path(file).absolute()) for name, file in given.items() if file}
         self._certificates = certificates = credentials.Certificates(files) if ca else None
-        token = credentials.token(token, token_file)
-        self._headers = [("authorization", f"Bearer {token}")] if token else []
-        sockets = PerProcess(lambda: certificates.for_sockets() if certificates else None)
-        identity = list(self._headers)
-        self._streams = PerProcess(lambda: Streams(sockets.get(), identity))
+        self._token = secret = credentials.Token(token, token_file)
+        self._transport = PerProcess(lambda: Transport(certificates.context() if certificates else None, secret))
         self._group = 1  # of the calls on a stream; 0 if they name none
-        self._headers.append(("raftdeck-routes", "1"))
-        self._arguments = {"addresses": self._seeds, "token": token}
-        self._locks = PerProcess(threading.Lock)
+        self._headers = [("raftdeck-routes", "1")]
         self._members: list[str] = []
         self._leader = self._seeds[0]
-        self._connections: PerProcess[dict[str, grpc.Channel]] = PerProcess(dict)
-        self._plain = PerProcess(lambda: Connections(sockets.get()))
-        self._sessions: PerProcess[list[wire.SessionCall]] = PerProcess(list)
+        self._sessions: PerProcess[dict[str | None, list[wire.SessionCall]]] = PerProcess(dict)
         self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
         self._in_group: dict[int, Any] = {}
-
-    @property
-    def _lock(self) -> threading.Lock:
-        return self._locks.get()
-
-    @property
-    def _channels(self) -> dict[str, grpc.Channel]:
-        return self._connections.get()
-
-    @property
-    def _idle_sessions(self) -> list[wire.SessionCall]:
-        return self._sessions.get()
 
     def __enter__(self) -> Self:
         return self
@@ -143,83 +100,78 @@ class Caller:
 
     def close(self) -> None:
         """Closes the connections. A later call opens new ones."""
-        with self._lock:
-            while self._channels:
-                self._channels.popitem()[1].close()
-        if plain := self._plain.made():
-            plain.close()
-        if streams := self._streams.made():
-            streams.close()
+        if transport := self._transport.made():
+            transport.close()
 
     def group_count(self, timeout: float = TIMEOUT) -> int:
         """Returns the number of Raft groups among which this client routes."""
-        if not self._count:
-            try:
-                session = self._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout).session
-                self._idle_sessions.append(wire.SessionCall(id=session))
-                self._count = 1  # With more, a session needs a group.
-            except Refused:
-                if not self._count:
-                    raise
-        return self._count
+        return self._count or run(count_groups(self, timeout))
 
     def in_group(self, group: int) -> Self:
         """Returns a client that sends all its calls to one Raft group, over the connections of this one.
 
         With group 0 it names none, and a node passes each call to the groups that it concerns.
         """
-        with self._lock:
-            if group not in self._in_group:
-                client = self._in_group[group] = copy.copy(self)
-                client._headers = [header for header in self._headers if not header[0].startswith("raftdeck-")]
-                client._headers += [("raftdeck-group", str(group)) if group else ("raftdeck-forward", "1")]
-                client._sessions, client._count, client._group = PerProcess(list), 1, group
-            return cast(Self, self._in_group[group])
+        if group not in self._in_group:
+            client = copy.copy(self)
+            client._headers = [("raftdeck-group", str(group)) if group else ("raftdeck-forward", "1")]
+            client._sessions, client._count, client._group = PerProcess(dict), 1, group
+            self._in_group.setdefault(group, client)
+        return cast(Self, self._in_group[group])
 
     def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
-        deadline = time.monotonic() + timeout
-        if isinstance(request, BULK_REQUESTS):
-            return self._attempts(request, None, deadline)
-        if (self.group_count(timeout) if hasattr(request, "session") else self._count) > 1:
-            own = groups.of_request(request, self._count)
-            return self.in_group(own.pop() if len(own) == 1 else 0).call(request, _left(deadline))
-        if not hasattr(request, "session"):
-            routes = self._count
-            try:
-                return self._attempts(request, None, deadline)
-            except Refused as refusal:
-                if refusal.code != Code.INVALID_ARGUMENT or routes or self._count <= 1:
-                    raise
-            return self.call(request, _left(deadline))  # The refusal has named the number of groups.
-        with self._lock:
-            session = self._idle_sessions.pop() if self._idle_sessions else wire.SessionCall()
-        session.seq += 1
-        try:
-            return self._attempts(copy.deepcopy(request), session, deadline)
-        finally:
-            with self._lock:
-                self._idle_sessions.append(session)
+        return run(perform(self, request, timeout))
 
-    def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float) -> Any:
+    def _idle_sessions(self) -> list[wire.SessionCall]:
+        """A session belongs to a user, and a new token may be that of another one."""
+        sessions = self._sessions.get()
+        token = self._token.current()
+        if token not in sessions:
+            sessions.clear()
+        return sessions.setdefault(token, [])
+
+    async def _call_async(self, request: Message, timeout: float) -> Any:
+        if isinstance(request, BULK_REQUESTS) or wait_of(request):
+            return await run_async(perform(self, request, timeout))
+        async with self._transport.get().of_loop().turns:
+            return await run_async(perform(self, request, timeout))
+
+    def _ask(self, request: Message, timeout: float = TIMEOUT) -> Step:
+        return Step(self.call, self._call_async, (request, timeout))
+
+    def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float, give_up: GiveUp) -> Steps[Any]:
         """Asks one node after the other, until one decides the request or the time is up."""
-        maybe_done = False
         is_bulk = isinstance(request, BULK_REQUESTS)
-        first_timeout = _left(deadline) if is_bulk else ATTEMPT_MAX
+        is_of_keys = _is_of_keys(request)
+        # The renewal of a lock has little time, and must still reach a second node.
+        first_timeout = min(ATTEMPT_MAX, time_left(deadline) / 3) if is_of_keys else ATTEMPT_MAX
         started = time.monotonic()
-        patience: dict[str, float] = {}
+        maybe_done = False
+        timeouts: dict[str, float] = {}
+        unreachable: set[str] = set()
         failure: Error = NotDone("no time to ask a node")
-        while _left(deadline):
+        while time_left(deadline):
             if session is not None:
-                session.id = session.id or self._attempts(wire.OpenSessionRequest(), None, deadline).session
+                if not session.id:
+                    session.id = (yield from self._attempts(wire.OpenSessionRequest(), None, deadline, give_up)).session
                 request.session.CopyFrom(session)
-            address, pause = self._leader, PAUSE
+            address = self._leader
+            timeout = timeouts.get(address, first_timeout)
+            attempted_at = time.monotonic()
             try:
-                return self._send(address, request, deadline, patience.setdefault(address, first_timeout))
-            except grpc.RpcError as error:
-                code, text, headers = _status(error)
-            if code == Code.DEADLINE_EXCEEDED:
-                patience[address] *= 2
+                return (yield Step(self._send, self._send_async, (address, request, deadline, timeout)))
+            except Failed as error:
+                code, text, headers = error.code, str(error), error.headers
+                is_sent = not isinstance(error, NotSent)
+            elapsed = time.monotonic() - started
+            pause = PAUSE if elapsed < TIMEOUT / 2 else PAUSE_FULL
+            if time.monotonic() - attempted_at >= 0.9 * timeout:
+                timeouts[address] = min(2 * timeout, SLOW_ATTEMPT_MAX)
+            elif not is_sent:
+                unreachable.add(address)
+            if is_sent:
+                unreachable.discard(address)
             self._count = self._count or int(headers.get("raftdeck-groups", 0))
             failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
             if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
@@ -227,83 +179,109 @@ class Caller:
             elif "raftdeck-session" in headers or code in NOT_ADMITTED:
                 failure = Refused(code, text)
                 break
-            elif code == Code.FAILED_PRECONDITION:
-                self._leave(address, headers)
             elif code in UNDECIDED:
-                maybe_done |= (session is not None or is_bulk) and not text.startswith(NEVER_SENT)
+                maybe_done |= is_sent and (session is not None or is_bulk)
+                self._leave(address, headers)
+            elif is_of_keys and text != TOO_MANY_REQUESTS:
+                raise Refused(code, text)
+            elif code == Code.FAILED_PRECONDITION:
                 self._leave(address, headers)
             elif code == Code.RESOURCE_EXHAUSTED:
                 failure, pause = Refused(code, text), PAUSE_FULL
+                if elapsed >= give_up.if_full:
+                    break
                 if session is not None and not maybe_done:
                     session.seq += 1  # The session may have recorded the refusal.
             elif code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
                 raise Refused(code, text)
             if is_bulk and maybe_done:
-                raise Unknown(f"the outcome is unknown: {text}")
-            if is_bulk and time.monotonic() - started > TIMEOUT:
+                raise Unknown(f"the outcome is unknown; the node at {address}: {text}")
+            if is_bulk and elapsed > TIMEOUT:
                 break
-            if _left(deadline) < 2 * pause:
+            if elapsed >= give_up.if_unreachable and unreachable >= {*self._seeds, *self._members}:
+                break
+            if time_left(deadline) < 2 * pause:
                 break  # An attempt without time for its reply would only make the outcome unknown.
-            time.sleep(pause)
+            yield sleep(pause)
         raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
 
-    def _send(self, address: str, request: Message, deadline: float, patience: float) -> Any:
-        method = METHODS[request.DESCRIPTOR.name]
-        reply = getattr(wire, method.output_type.name)
-        path = f"/{method.containing_service.full_name}/{method.name}"
-        limit = min(patience + getattr(getattr(request, "claim", request), "wait_ms", 0) / 1000, _left(deadline))
-        until = time.monotonic() + limit
-        if self._group:
-            with suppress(NotSent):
-                lingers = getattr(_thread, "lingers", False)
-                return self._streams.get().call(address, request, self._group, limit, lingers)
-        return reply.FromString(self._exchange(address, path, request.SerializeToString(), _left(until)))
+    def _send(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
+        transport = self._transport.get()
+        arguments = (address, request, self._group, self._headers, deadline, timeout)
+        thread = threading.get_ident()
+        if thread in transport.busy_threads:
+            # The handler of a signal calls, and the call that it has interrupted may be the reader of the connection.
+            with closing(transport.separate()) as own:
+                return run(own.attempt(*arguments))
+        try:
+            transport.busy_threads.add(thread)
+            return run(transport.attempt(*arguments))
+        finally:
+            transport.busy_threads.discard(thread)
 
-    def _exchange(self, address: str, path: str, request: bytes, timeout: float) -> bytes:
-        if not may_use_grpcio():
-            return self._plain.get().call(address, path, request, self._headers, timeout)
-        rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel(address).unary_unary(path, None, None)
-        return rpc(request, timeout=timeout, metadata=tuple(self._headers))
+    async def _send_async(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
+        transport = self._transport.get()
+        return await run_async(transport.attempt(address, request, self._group, self._headers, deadline, timeout))
 
-    def _channel(self, address: str) -> grpc.Channel:
-        with self._lock:
-            if address not in self._channels:
-                if self._certificates:
-                    self._channels[address] = grpc.secure_channel(address, self._certificates.for_grpcio(), OPTIONS)
-                else:
-                    self._channels[address] = grpc.insecure_channel(address, OPTIONS)
-            return self._channels[address]
-
-    def _leave(self, address: str, headers: dict[str, str]) -> None:
+    def _leave(self, address: str, headers: Mapping[str, str]) -> None:
         """Turns to the leader that a node has named, or else to any other node."""
-        with self._lock:
-            self._members = _split(headers.get("raftdeck-members", "")) or self._members
-            if self._leader != address:
-                return  # Another thread has left this node already.
-            if leader := headers.get("raftdeck-leader"):
-                self._leader = leader
-            else:
-                others = sorted({*self._seeds, *self._members} - {address}) or [address]
-                self._leader = random.choice(others)
+        self._members = _split(headers.get("raftdeck-members", "")) or self._members
+        if self._leader != address:
+            return  # Another thread has left this node already.
+        others = sorted({*self._seeds, *self._members} - {address}) or [address]
+        self._leader = headers.get("raftdeck-leader") or random.choice(others)
 
 
-@contextmanager
-def with_next_call(is_expected: bool) -> Iterator[None]:
-    """Lets the calls of this thread share a frame with a call that another thread is about to send."""
-    _thread.lingers = is_expected
+def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:
+    """Finds the group and the session of a request, and carries it out."""
+    deadline = time.monotonic() + timeout
+    if isinstance(request, BULK_REQUESTS):
+        request = copy.deepcopy(request)
+        request.progress = True  # Without these messages, a node that has stalled would look like one that works.
+    if isinstance(request, BULK_REQUESTS) or _is_of_keys(request):
+        return (yield from caller._attempts(request, None, deadline, give_up))
+    has_session = hasattr(request, "session")
+    count = (yield from count_groups(caller, timeout, give_up)) if has_session else caller._count
+    if count > 1:
+        own = groups.of_request(request, count)
+        caller = caller.in_group(own.pop() if len(own) == 1 else 0)
+    if not has_session:
+        try:
+            return (yield from caller._attempts(request, None, deadline, give_up))
+        except Refused as refusal:
+            if refusal.code != Code.INVALID_ARGUMENT or count or caller._count <= 1:
+                raise
+        # The refusal has named the number of groups.
+        return (yield from perform(caller, request, time_left(deadline), give_up))
+    idle = caller._idle_sessions()
     try:
-        yield
+        session = idle.pop()
+    except IndexError:
+        session = wire.SessionCall()
+    session.seq += 1
+    own_request = type(request)()
+    own_request.CopyFrom(request)
+    try:
+        return (yield from caller._attempts(own_request, session, deadline, give_up))
     finally:
-        _thread.lingers = False
+        idle.append(session)
 
 
-def _status(error: Any) -> tuple[Code, str, dict[str, str]]:
-    return error.code(), error.details() or "", dict(error.trailing_metadata() or ())
+def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[int]:
+    if not caller._count:
+        try:
+            reply = yield from caller._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout, give_up)
+            caller._idle_sessions().append(wire.SessionCall(id=reply.session))
+            caller._count = 1  # With more, a session needs a group.
+        except Refused:
+            if not caller._count:
+                raise
+    return caller._count
+
+
+def _is_of_keys(request: Message) -> bool:
+    return request.DESCRIPTOR.file is keys_pb2.DESCRIPTOR
 
 
 def _split(addresses: str) -> list[str]:
     return addresses.replace(",", " ").split()
-
-
-def _left(deadline: float) -> float:
-    return max(deadline - time.monotonic(), 0.0)

@@ -1,26 +1,28 @@
 """The client: a method for each thing that can be done to jobs, queues, workers, schedules and locks."""
 
-import sys
+import math
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from datetime import UTC, datetime, timedelta
-from itertools import islice
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from grpc import StatusCode as Code
+from typing_extensions import Unpack
 
 from . import jobs_pb2 as wire
 from .caller import PAUSE as PAUSE
 from .caller import TIMEOUT as TIMEOUT
-from .caller import Caller, _left
+from .caller import Caller
 from .caller import Error as Error
 from .caller import NotDone as NotDone
 from .caller import Refused as Refused
 from .caller import Unknown as Unknown
 from .forks import PerProcess
 from .lock import Lock
-from .values import Value, duration_ms, job_state, new_job, time_ms
+from .options import JobOptions, new_job
+from .steps import Steps, blocking, sleep, time_left
+from .values import Value, duration_ms, job_state, time_ms
 from .values import to_bytes as to_bytes
 
 PAGE_MAX = 1000  # jobs
@@ -29,9 +31,10 @@ PAGE_MAX = 1000  # jobs
 BULK_TIMEOUT = 3600.0
 WAIT_AT_ONCE = 2.0  # for which a node waits for the end of a job
 WAIT_PAUSE = 0.1  # between two such calls
+WAIT_REPLY_MAX = 1.0  # beyond the timeout, so that a timeout of 0 still reads the job
 
-# A call that waits takes a thread or a connection, which other calls need too. Further calls do not wait.
-_places_to_wait = PerProcess(lambda: threading.Semaphore(16))
+# A node lets only some hundred calls wait, for all its clients. Further calls of this process poll.
+_places_to_wait = PerProcess(lambda: threading.Semaphore(128))
 
 # The nodes know which states these stand for.
 STATE_WORDS = {"waiting", "failed", "unfinished", "finished"}
@@ -46,94 +49,112 @@ class Client(Caller):
     file `ca`, and either the files `cert` and `key` or a `token`, which may be in a `token_file`.
     """
 
-    def submit(self, /, handler: str, payload: Value = b"", **fields: Any) -> wire.Submitted:
-        """Submits a job. `fields` are those of `wire.NewJob`, such as `queue="mail"` or `delay_ms=5000`.
+    @blocking
+    def submit(self, /, handler: str, payload: Value = b"", **fields: Unpack[JobOptions]) -> Steps[wire.Submitted]:
+        """Submits a job. `fields` are those of `JobOptions`, such as `queue="mail"` or `delay_ms=5000`.
 
         Without its ending `_ms`, a field takes a `timedelta` or a `datetime`. A payload such as a dict is JSON.
         """
-        reply: wire.SubmitReply = self.call(wire.SubmitRequest(job=new_job(handler, payload, fields)))
+        reply: wire.SubmitReply = yield self._ask(wire.SubmitRequest(job=new_job(handler, payload, fields)))
         return reply.job
 
-    def submit_bulk(self, /, handler: str, payloads: Iterable[Value], **fields: Any) -> list[wire.Submitted]:
+    @blocking
+    def submit_bulk(
+        self, /, handler: str, payloads: Iterable[Value], **fields: Unpack[JobOptions]
+    ) -> Steps[list[wire.Submitted]]:
         """Submits a job for each payload, all or none: at most 1000. `fields` are those of `submit`."""
         if isinstance(payloads, str | bytes | dict):
             raise TypeError(f"expected a list of payloads, got {type(payloads).__name__}")
         jobs = [new_job(handler, payload, fields) for payload in payloads]
-        return list(self.call(wire.SubmitBulkRequest(jobs=jobs)).jobs) if jobs else []
+        if not jobs:
+            return []
+        reply = yield self._ask(wire.SubmitBulkRequest(jobs=jobs))
+        return list(reply.jobs)
 
-    def get(self, job_id: int, timeout: float = TIMEOUT) -> wire.Job:
+    @blocking
+    def get(self, job_id: int, timeout: float = TIMEOUT) -> Steps[wire.Job]:
         """Reads a job with its result and its history."""
-        reply: wire.GetReply = self.call(wire.GetRequest(id=job_id), timeout)
+        reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
         return reply.job
 
-    def wait(self, job_id: int, timeout: float = float("inf")) -> wire.Job:
+    @blocking
+    def wait(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
-        deadline = time.monotonic() + timeout
-        cause = None
-        while left := _left(deadline):
+        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        while True:
+            cause = None
             try:
-                if (job := self._get_finished(job_id, left)).state in FINISHED:
+                job = yield from self._get_finished(job_id, time_left(deadline))
+                if job.state in FINISHED:
                     return job
             except NotDone as error:
                 cause = error
-            time.sleep(min(WAIT_PAUSE, _left(deadline)))
-        raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
+            if not time_left(deadline):
+                raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
+            yield sleep(min(WAIT_PAUSE, time_left(deadline)))
 
-    def _get_finished(self, job_id: int, timeout: float = TIMEOUT) -> wire.Job:
+    def _get_finished(self, job_id: int, timeout: float) -> Steps[wire.Job]:
         """Reads a job after the node has waited a while for its end."""
         places = _places_to_wait.get()
-        # grpcio would stop all green threads for as long as the node waits.
-        has_green_threads = "gevent" in sys.modules or "eventlet" in sys.modules
-        if has_green_threads or not places.acquire(blocking=False):
-            return self.get(job_id, timeout)
+        may_wait = places.acquire(blocking=False)
         try:
-            wait_ms = round(1000 * min(WAIT_AT_ONCE, timeout / 2))
-            reply: wire.GetReply = self.call(wire.GetRequest(id=job_id, wait_ms=wait_ms), timeout)
+            wait_ms = round(1000 * min(WAIT_AT_ONCE, timeout)) if may_wait else 0
+            reply: wire.GetReply = yield self._ask(
+                wire.GetRequest(id=job_id, wait_ms=wait_ms), timeout + WAIT_REPLY_MAX
+            )
             return reply.job
         finally:
-            places.release()
+            if may_wait:
+                places.release()
 
-    def cancel(self, job_id: int) -> wire.CancelReply:
+    @blocking
+    def cancel(self, job_id: int) -> Steps[wire.CancelReply]:
         """Cancels a job. One that runs is asked to stop."""
-        reply: wire.CancelReply = self.call(wire.CancelRequest(id=job_id))
+        reply: wire.CancelReply = yield self._ask(wire.CancelRequest(id=job_id))
         return reply
 
-    def terminate(self, job_id: int) -> wire.ChangeJobReply:
+    @blocking
+    def terminate(self, job_id: int) -> Steps[wire.ChangeJobReply]:
         """Cancels a job at once, without waiting for its worker."""
-        return self._change(job_id, "terminate")
+        return (yield from self._change(job_id, "terminate"))
 
-    def suspend(self, job_id: int) -> wire.ChangeJobReply:
+    @blocking
+    def suspend(self, job_id: int) -> Steps[wire.ChangeJobReply]:
         """Keeps a job that waits from starting."""
-        return self._change(job_id, "suspend")
+        return (yield from self._change(job_id, "suspend"))
 
-    def unsuspend(self, job_id: int) -> wire.ChangeJobReply:
-        return self._change(job_id, "unsuspend")
+    @blocking
+    def unsuspend(self, job_id: int) -> Steps[wire.ChangeJobReply]:
+        return (yield from self._change(job_id, "unsuspend"))
 
-    def _change(self, job_id: int, change: str) -> wire.ChangeJobReply:
-        reply: wire.ChangeJobReply = self.call(wire.ChangeJobRequest(id=job_id, change=change))
+    def _change(self, job_id: int, change: str) -> Steps[wire.ChangeJobReply]:
+        reply: wire.ChangeJobReply = yield self._ask(wire.ChangeJobRequest(id=job_id, change=change))
         return reply
 
-    def retry(self, job_id: int, *, force: bool = False, dependents: bool = False) -> wire.RetryReply:
+    @blocking
+    def retry(self, job_id: int, *, force: bool = False, dependents: bool = False) -> Steps[wire.RetryReply]:
         """Lets a job that waits or has failed start again. The reply says in `refused` if that is not possible.
 
         With `force`, it runs whatever it depends on. With `dependents`, the jobs that its end has cancelled wait again.
         """
-        reply: wire.RetryReply = self.call(wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents))
+        reply: wire.RetryReply = yield self._ask(wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents))
         if dependents:
             try:
-                self.call(wire.RetryDependentsRequest(parents=[job_id]), BULK_TIMEOUT)
+                yield self._ask(wire.RetryDependentsRequest(parents=[job_id]), BULK_TIMEOUT)
             except (NotDone, Refused) as error:
                 raise Unknown(f"job {job_id} may have been retried, but not its dependents: {error}") from error
         return reply
 
-    def cancel_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> wire.BulkReply:
+    @blocking
+    def cancel_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> Steps[wire.BulkReply]:
         """Cancels the unfinished jobs that match a query, such as `"queue:mail age>1h"`. `done` of the reply counts them.
 
         With `as_of` of a `summary`, only the jobs that it has counted. After `Unknown`, the call can be repeated.
         """
-        reply: wire.BulkReply = self.call(wire.BulkRequest(action="cancel", query=query, as_of=as_of), timeout)
+        reply: wire.BulkReply = yield self._ask(wire.BulkRequest(action="cancel", query=query, as_of=as_of), timeout)
         return reply
 
+    @blocking
     def retry_all(
         self,
         query: str,
@@ -143,19 +164,21 @@ class Client(Caller):
         force: bool = False,
         dependents: bool = False,
         timeout: float = BULK_TIMEOUT,
-    ) -> wire.BulkReply:
+    ) -> Steps[wire.BulkReply]:
         """Retries the jobs that match a query, `rate` in a second. If it names no state, the discarded ones."""
         request = wire.BulkRequest(
             action="retry", query=query, as_of=as_of, rate=rate, force=force, dependents=dependents
         )
-        reply: wire.BulkReply = self.call(request, timeout)
+        reply: wire.BulkReply = yield self._ask(request, timeout)
         return reply
 
-    def purge_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> wire.BulkReply:
+    @blocking
+    def purge_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> Steps[wire.BulkReply]:
         """Deletes the finished jobs that match a query. See `cancel_all`."""
-        reply: wire.BulkReply = self.call(wire.BulkRequest(action="purge", query=query, as_of=as_of), timeout)
+        reply: wire.BulkReply = yield self._ask(wire.BulkRequest(action="purge", query=query, as_of=as_of), timeout)
         return reply
 
+    @blocking
     def jobs(
         self,
         *states: str,
@@ -169,7 +192,7 @@ class Client(Caller):
         newer_than: timedelta = timedelta(0),
         before: int = 0,
         limit: int | None = 100,
-    ) -> list[wire.Job]:
+    ) -> Steps[list[wire.Job]]:
         """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results.
 
         `query` has further conditions, such as `"attempt>3 !queue:mail"`. `error` and `payload` are parts of theirs.
@@ -181,8 +204,10 @@ class Client(Caller):
         request.newer_than_ms = duration_ms("newer_than", newer_than)
         most = None if limit is None else max(limit, 0)
         request.limit = min(most or PAGE_MAX, PAGE_MAX)
-        return list(islice(self._listed(request), most))
+        pages = yield from self._pages(request, math.inf if most is None else most)
+        return [job for page in pages for job in page.jobs][:most]
 
+    @blocking
     def count(
         self,
         *states: str,
@@ -192,17 +217,19 @@ class Client(Caller):
         batch: str = "",
         error: str = "",
         payload: str = "",
-    ) -> int:
+    ) -> Steps[int]:
         """Counts the jobs that `jobs` would list."""
         request = _selection(states, query, payload, queue=queue, handler=handler, batch=batch, error=error)
         request.summary = True
-        return sum(page.summary.jobs for page in self._pages(request))
+        pages = yield from self._pages(request)
+        return sum(page.summary.jobs for page in pages)
 
-    def summary(self, query: str = "") -> wire.JobSummary:
+    @blocking
+    def summary(self, query: str = "") -> Steps[wire.JobSummary]:
         """Counts the jobs that match a query, by state, handler and `pattern` of their error, the largest group first."""
         summary = wire.JobSummary()
         groups: dict[tuple[int, str, str], wire.JobGroup] = {}
-        for page in self._pages(_selection([], query, "", summary=True)):
+        for page in (yield from self._pages(_selection([], query, "", summary=True))):
             summary.jobs += page.summary.jobs
             summary.as_of = page.summary.as_of
             for group in page.summary.groups:
@@ -212,49 +239,61 @@ class Client(Caller):
         summary.groups.extend(sorted(groups.values(), key=lambda group: -group.jobs))
         return summary
 
-    def _listed(self, request: wire.ListRequest) -> Iterator[wire.Job]:
-        return (job for page in self._pages(request) for job in page.jobs)
-
-    def _pages(self, request: wire.ListRequest) -> Iterator[wire.ListReply]:
+    def _pages(self, request: wire.ListRequest, jobs_max: float = math.inf) -> Steps[list[wire.ListReply]]:
+        pages = []
         while True:
-            page = self.call(request)
+            page = yield self._ask(request)
             if request.query and not page.HasField("next_before_ms"):
                 raise Refused(Code.UNIMPLEMENTED, "a node runs a release without queries; upgrade the nodes first")
-            yield page
-            if not (page.more and page.next_before):
-                return
+            pages.append(page)
+            jobs_max -= len(page.jobs)
+            if jobs_max <= 0 or not (page.more and page.next_before):
+                return pages
             request.before_id = page.next_before
             request.before_ms = page.next_before_ms
             request.as_of = page.summary.as_of
 
-    def purge(self, *, queue: str = "", state: str = "", older_than: timedelta = timedelta(0)) -> None:
+    @blocking
+    def purge(self, *, queue: str = "", state: str = "", older_than: timedelta = timedelta(0)) -> Steps[None]:
         """Deletes the finished jobs of a queue, or of all queues."""
         age = duration_ms("older_than", older_than)
-        self.call(wire.PurgeRequest(queue=queue, state=job_state(state) if state else None, older_than_ms=age))
+        yield self._ask(wire.PurgeRequest(queue=queue, state=job_state(state) if state else None, older_than_ms=age))
 
-    def delete(self, *job_ids: int) -> list[int]:
+    @blocking
+    def delete(self, *job_ids: int) -> Steps[list[int]]:
         """Deletes finished jobs. Returns those that have not finished, which stay."""
-        parts = (job_ids[start : start + PAGE_MAX] for start in range(0, len(job_ids), PAGE_MAX))
-        return [job_id for part in parts for job_id in self.call(wire.DeleteRequest(ids=part)).unfinished]
+        unfinished: list[int] = []
+        for start in range(0, len(job_ids), PAGE_MAX):
+            reply = yield self._ask(wire.DeleteRequest(ids=job_ids[start : start + PAGE_MAX]))
+            unfinished += reply.unfinished
+        return unfinished
 
-    def event(self, name: str) -> int:
+    @blocking
+    def event(self, name: str) -> Steps[int]:
         """Says that an event has happened. Returns how many jobs have waited for it."""
-        return int(self.call(wire.EventRequest(name=name)).waiting)
+        reply = yield self._ask(wire.EventRequest(name=name))
+        return int(reply.waiting)
 
-    def pause(self, queue: str) -> None:
+    @blocking
+    def pause(self, queue: str) -> Steps[None]:
         """Lets no further job of a queue start."""
-        self.call(wire.PauseQueueRequest(queue=queue, paused=True))
+        yield self._ask(wire.PauseQueueRequest(queue=queue, paused=True))
 
-    def resume(self, queue: str) -> None:
-        self.call(wire.PauseQueueRequest(queue=queue, paused=False))
+    @blocking
+    def resume(self, queue: str) -> Steps[None]:
+        yield self._ask(wire.PauseQueueRequest(queue=queue, paused=False))
 
-    def workers(self) -> list[wire.Worker]:
-        return list(self.call(wire.WorkersRequest()).workers)
+    @blocking
+    def workers(self) -> Steps[list[wire.Worker]]:
+        reply = yield self._ask(wire.WorkersRequest())
+        return list(reply.workers)
 
-    def quiet(self, worker: str, quiet: bool = True) -> None:
+    @blocking
+    def quiet(self, worker: str, quiet: bool = True) -> Steps[None]:
         """Gives a worker no new jobs, or gives it jobs again."""
-        self.call(wire.QuietRequest(worker=worker, quiet=quiet))
+        yield self._ask(wire.QuietRequest(worker=worker, quiet=quiet))
 
+    @blocking
     def set_schedule(
         self,
         /,
@@ -263,7 +302,7 @@ class Client(Caller):
         handler: str,
         payload: Value = b"",
         *,
-        time_zone: str = "UTC",
+        time_zone: str = "",
         overlap: str = "skip",
         catch_up: str = "last",
         catch_up_within: timedelta | None = None,
@@ -272,9 +311,12 @@ class Client(Caller):
         start: datetime | None = None,
         end: datetime | None = None,
         replace: bool = True,
-        **fields: Any,
-    ) -> wire.ScheduleReply:
-        """Adds a schedule, or replaces that of this name. `fields` are those of its jobs, as for `submit`."""
+        **fields: Unpack[JobOptions],
+    ) -> Steps[wire.ScheduleReply]:
+        """Adds a schedule, or replaces that of this name. `fields` are those of its jobs, as for `submit`.
+
+        Its times are in UTC, unless `time_zone` or `CRON_TZ=` in `cron` names a zone.
+        """
         job = new_job(handler, payload, fields)
         schedule = wire.Schedule(name=name, cron=cron, time_zone=time_zone, job=job, overlap=overlap, catch_up=catch_up)
         schedule.clock_change = clock_change
@@ -286,33 +328,44 @@ class Client(Caller):
             schedule.start_ms = time_ms("start", start)
         if end is not None:
             schedule.end_ms = time_ms("end", end)
-        reply: wire.ScheduleReply = self.call(wire.SetScheduleRequest(schedule=schedule, replace=replace))
+        reply: wire.ScheduleReply = yield self._ask(wire.SetScheduleRequest(schedule=schedule, replace=replace))
         return reply
 
-    def schedules(self) -> list[wire.ScheduleStatus]:
-        return list(self.call(wire.SchedulesRequest()).schedules)
+    @blocking
+    def schedules(self) -> Steps[list[wire.ScheduleStatus]]:
+        reply = yield self._ask(wire.SchedulesRequest())
+        return list(reply.schedules)
 
-    def schedule(self, name: str) -> wire.ScheduleStatus:
+    @blocking
+    def schedule(self, name: str) -> Steps[wire.ScheduleStatus]:
         """Reads a schedule with its `history` and its `upcoming_ms`."""
-        reply: wire.SchedulesReply = self.call(wire.SchedulesRequest(name=name))
+        reply: wire.SchedulesReply = yield self._ask(wire.SchedulesRequest(name=name))
         if not (name and reply.schedules):
             raise Refused(Code.NOT_FOUND, f"there is no schedule {name!r}")
         return reply.schedules[0]
 
-    def backfill(self, name: str, start: datetime, end: datetime | None = None) -> int:
+    @blocking
+    def backfill(self, name: str, start: datetime, end: datetime | None = None) -> Steps[int]:
         """Submits a job for each past time of a schedule that has none, at most 1000. Returns their number."""
-        times = wire.TimeRange(from_ms=time_ms("start", start), until_ms=time_ms("end", end or datetime.now(UTC)))
-        return int(self.call(wire.ChangeScheduleRequest(name=name, backfill=times)).submitted)
+        times = wire.TimeRange(
+            from_ms=time_ms("start", start), until_ms=time_ms("end", end or datetime.now(timezone.utc))
+        )
+        reply = yield self._ask(wire.ChangeScheduleRequest(name=name, backfill=times))
+        return int(reply.submitted)
 
-    def pause_schedule(self, name: str, note: str = "") -> None:
-        self.call(wire.ChangeScheduleRequest(name=name, pause=note))
+    @blocking
+    def pause_schedule(self, name: str, note: str = "") -> Steps[None]:
+        yield self._ask(wire.ChangeScheduleRequest(name=name, pause=note))
 
-    def resume_schedule(self, name: str) -> None:
-        self.call(wire.ChangeScheduleRequest(name=name, resume=True))
+    @blocking
+    def resume_schedule(self, name: str) -> Steps[None]:
+        yield self._ask(wire.ChangeScheduleRequest(name=name, resume=True))
 
-    def remove_schedule(self, name: str) -> None:
-        self.call(wire.ChangeScheduleRequest(name=name, remove=True))
+    @blocking
+    def remove_schedule(self, name: str) -> Steps[None]:
+        yield self._ask(wire.ChangeScheduleRequest(name=name, remove=True))
 
+    @blocking
     def set_limits(
         self,
         queue: str,
@@ -322,20 +375,24 @@ class Client(Caller):
         running_per_key: int | None = None,
         rate_per_key: tuple[int, timedelta] | None = None,
         waiting: int | None = None,
-    ) -> None:
+    ) -> Steps[None]:
         """Gives a queue these limits and no others. A rate is so many jobs in a time."""
         limits = wire.QueueLimits(queue=queue, running=running, running_per_key=running_per_key, waiting=waiting)
         for given, field in ((rate, limits.rate), (rate_per_key, limits.rate_per_key)):
             if given:
                 field.jobs, field.period_ms = given[0], round(given[1].total_seconds() * 1000)
-        self.call(wire.SetLimitsRequest(limits=limits))
+        yield self._ask(wire.SetLimitsRequest(limits=limits))
 
-    def limits(self) -> list[wire.QueueLimits]:
-        return list(self.call(wire.LimitsRequest()).queues)
+    @blocking
+    def limits(self) -> Steps[list[wire.QueueLimits]]:
+        reply = yield self._ask(wire.LimitsRequest())
+        return list(reply.queues)
 
-    def waits(self) -> list[wire.Wait]:
+    @blocking
+    def waits(self) -> Steps[list[wire.Wait]]:
         """Returns the queues and keys whose jobs a limit holds back."""
-        return list(self.call(wire.LimitsRequest()).waits)
+        reply = yield self._ask(wire.LimitsRequest())
+        return list(reply.waits)
 
     def lock(self, name: str, *, ttl: int = 10, limit: int = 1, timeout: float | None = None) -> Lock:
         """Returns a lock for `with`, which waits for it and raises `TimeoutError` after `timeout` seconds.

@@ -7,12 +7,11 @@ import codecs
 import os
 import re
 import ssl
+import stat
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-
-import grpc
 
 OWN_DESCRIPTORS = "/proc/self/fd"
 
@@ -24,7 +23,7 @@ class Certificates:
         self._files = files
         self._pid = os.getpid()
         self._pems = _read_pems(files)
-        _context(files, self._pems)  # To grpcio, a wrong file looks like a node that does not answer.
+        _context(files, self._pems)  # Later, a wrong file would look like a node that does not answer.
 
     def pems(self) -> dict[str, str]:
         """A child of `fork()` may start months after its parent, so it takes renewed files if they can be used."""
@@ -33,17 +32,40 @@ class Certificates:
                 return Certificates(self._files)._pems
         return self._pems
 
-    def for_grpcio(self) -> grpc.ChannelCredentials:
-        pems = {name: pem.encode() for name, pem in self.pems().items()}
-        return grpc.ssl_channel_credentials(pems["ca"], pems.get("key"), pems.get("cert"))
-
-    def for_sockets(self) -> ssl.SSLContext:
+    def context(self) -> ssl.SSLContext:
         return _context(self._files, self.pems())
 
 
-def token(given: str | None, file: str | Path | None) -> str | None:
-    if not (given or file):
+class Token:
+    """An access token, if there is one. Its file is read again when it has changed."""
+
+    def __init__(self, given: str | None, file: str | Path | None) -> None:
+        self.file = os.path.abspath(file) if file else None
+        self._version = self._version_of_file()
+        self.text = _token(given, file) if given or file else None
+
+    def headers(self) -> list[tuple[str, str]]:
+        return [("authorization", f"Bearer {text}")] if (text := self.current()) else []
+
+    def current(self) -> str | None:
+        if (version := self._version_of_file()) and version != self._version:
+            # While the file is gone or half written, the last token stays.
+            with suppress(OSError, ValueError):
+                self.text = _token(None, self.file)
+                self._version = version
+        return self.text
+
+    def _version_of_file(self) -> tuple[int, ...] | None:
+        """A pipe has none, because it can be read only once."""
+        if self.file:
+            with suppress(OSError):
+                status = os.stat(self.file)
+                if stat.S_ISREG(status.st_mode):
+                    return status.st_ino, status.st_ctime_ns, status.st_size
         return None
+
+
+def _token(given: str | None, file: str | Path | None) -> str:
     text = (_read("token_file", file).decode(errors="replace") if file else given or "").lstrip("\ufeff").strip()
     if not re.fullmatch(r"[!-~]+", text):
         raise ValueError(f"expected one word of ASCII in {f'the token_file {file}' if file else 'the token'}")

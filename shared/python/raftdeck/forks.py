@@ -13,7 +13,6 @@ STOPS = (signal.SIGTERM, signal.SIGINT)
 
 _depth = 0  # of forks; a process id alone may come again
 _handlers_before: dict[int, Any] = {}  # while a worker has its own
-_first: dict[str, tuple[int, int]] = {}
 _forking = threading.local()
 
 
@@ -30,11 +29,6 @@ class PerProcess(Generic[T]):
 
     def made(self) -> T | None:
         return self._values.get((os.getpid(), _depth))
-
-
-def may_use_grpcio() -> bool:
-    """True in the process that asks first, and false in its children."""
-    return _first.setdefault("process", (os.getpid(), _depth)) == (os.getpid(), _depth)
 
 
 @contextmanager

@@ -4,6 +4,7 @@ import random
 import re
 import zlib
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any
 
 from . import jobs_pb2 as wire
@@ -27,7 +28,7 @@ def of_request(request: Any, count: int) -> set[int]:
     match request:
         case wire.SubmitRequest() | wire.SubmitBulkRequest():
             jobs = [request.job] if isinstance(request, wire.SubmitRequest) else request.jobs
-            common = of_queues([], count).intersection(*(_of_new_job(job, count) for job in jobs))
+            common = of_queues([], count).intersection(*(of_new_job(job, count) for job in jobs))
             return {random.choice(list(common) or [1])}  # If there is none, the node says why.
         case wire.SetScheduleRequest():
             return {_partitions(request.schedule.job.queue, count)[0]}
@@ -48,12 +49,15 @@ def of_request(request: Any, count: int) -> set[int]:
     return {of_job(job_id, count) for job_id in ids} or of_queues([getattr(request, "queue", "")], count)
 
 
-def _of_new_job(job: wire.NewJob, count: int) -> list[int]:
+def of_new_job(job: wire.NewJob, count: int) -> list[int]:
     groups = _partitions(job.queue, count)
+    if len(groups) == 1:
+        return groups
     names = [job.key, job.batch, job.unique.key, *(after.batch for after in job.after), job.idempotency_key]
     return next(([groups[_slot(name) % len(groups)]] for name in names if name), groups)
 
 
+@lru_cache(4096)
 def _partitions(queue: str, count: int) -> list[int]:
     parts = re.fullmatch(r"([^@]*)@([1-9][0-9]*)", queue)
     base, partitions = (parts[1], int(parts[2])) if parts else (queue or "default", 1)

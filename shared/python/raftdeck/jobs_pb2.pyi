@@ -370,7 +370,7 @@ class Submitted(_message.Message):
     def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class ClaimRequest(_message.Message):
-    __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session")
+    __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session", "round_robin")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
@@ -378,6 +378,7 @@ class ClaimRequest(_message.Message):
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    ROUND_ROBIN_FIELD_NUMBER: _ClassVar[int]
     worker: str
     queues: _containers.RepeatedScalarFieldContainer[str]
     handlers: _containers.RepeatedScalarFieldContainer[str]
@@ -385,7 +386,8 @@ class ClaimRequest(_message.Message):
     lease_ms: int
     wait_ms: int
     session: SessionCall
-    def __init__(self, worker: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., handlers: _Optional[_Iterable[str]] = ..., max_jobs: _Optional[int] = ..., lease_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    round_robin: bool
+    def __init__(self, worker: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., handlers: _Optional[_Iterable[str]] = ..., max_jobs: _Optional[int] = ..., lease_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., round_robin: _Optional[bool] = ...) -> None: ...
 
 class ClaimReply(_message.Message):
     __slots__ = ("jobs", "index")
@@ -410,7 +412,7 @@ class AwaitJobsReply(_message.Message):
     def __init__(self, available: _Optional[bool] = ...) -> None: ...
 
 class ClaimedJob(_message.Message):
-    __slots__ = ("id", "token", "attempt", "max_attempts", "deadline_ms", "timeout_ms", "queue", "handler", "payload", "lease_ms", "steps", "needs", "backoff_ms", "schedule", "scheduled_at_ms", "parents")
+    __slots__ = ("id", "token", "attempt", "max_attempts", "deadline_ms", "timeout_ms", "queue", "handler", "payload", "lease_ms", "steps", "needs", "backoff_ms", "schedule", "scheduled_at_ms", "parents", "lost_attempts")
     ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -427,6 +429,7 @@ class ClaimedJob(_message.Message):
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     PARENTS_FIELD_NUMBER: _ClassVar[int]
+    LOST_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     id: int
     token: int
     attempt: int
@@ -443,7 +446,8 @@ class ClaimedJob(_message.Message):
     schedule: str
     scheduled_at_ms: int
     parents: _containers.RepeatedCompositeFieldContainer[ParentJob]
-    def __init__(self, id: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload: _Optional[bytes] = ..., lease_ms: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., needs: _Optional[_Iterable[str]] = ..., backoff_ms: _Optional[int] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., parents: _Optional[_Iterable[_Union[ParentJob, _Mapping]]] = ...) -> None: ...
+    lost_attempts: int
+    def __init__(self, id: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload: _Optional[bytes] = ..., lease_ms: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., needs: _Optional[_Iterable[str]] = ..., backoff_ms: _Optional[int] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., parents: _Optional[_Iterable[_Union[ParentJob, _Mapping]]] = ..., lost_attempts: _Optional[int] = ...) -> None: ...
 
 class ParentJob(_message.Message):
     __slots__ = ("id", "state", "result")
@@ -1092,7 +1096,7 @@ class JobGroup(_message.Message):
     def __init__(self, state: _Optional[_Union[JobState, str]] = ..., handler: _Optional[str] = ..., error: _Optional[str] = ..., jobs: _Optional[int] = ..., newest: _Optional[int] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by")
+    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by", "wait_reason")
     ID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1132,6 +1136,7 @@ class Job(_message.Message):
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_BY_FIELD_NUMBER: _ClassVar[int]
+    WAIT_REASON_FIELD_NUMBER: _ClassVar[int]
     id: int
     queue: str
     handler: str
@@ -1171,7 +1176,8 @@ class Job(_message.Message):
     schedule: str
     scheduled_at_ms: int
     cancelled_by: str
-    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ...) -> None: ...
+    wait_reason: str
+    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ..., wait_reason: _Optional[str] = ...) -> None: ...
 
 class Dependency(_message.Message):
     __slots__ = ("depth", "name", "handler", "state", "finished", "total")

@@ -1,109 +1,184 @@
-"""Keeps the leases of a worker while a handler holds the GIL, which stops all its threads.
+"""A second process that stands in for the lease engine when a job holds the GIL, or kills the worker.
 
-The worker names its leases to a second process several times in each lease. That process renews them only while the
-worker is silent, alive and not suspended. It ends with the worker. If one of the jobs is to stop and the worker
-stays silent, it gives all of them up.
+The engine tells it the phase of each lease, and a sign of life several times in each lease. The keeper renews the
+leases only while the worker is silent, alive and not suspended. When the worker dies, it gives the jobs back.
 """
 
 import json
 import math
 import os
-import select
 import signal
+import struct
 import subprocess
 import sys
 import time
-from collections import defaultdict
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from . import credentials, groups
+from . import credentials, leases, sockets
 from . import jobs_pb2 as wire
-from .client import Client, Error
+from .client import Client
+from .errors import Error
+from .leases import Lease, Phase
 
 # The worker is silent after this part of a lease.
 SILENT_AFTER = 0.25
 
-# The job, its token, and whether its handler has ended. Then its lease may end at any moment.
-Lease = tuple[int, int, bool]
+# In seconds.
+READ_EVERY = 0.05  # Waking for each record would cost more than the job.
+LOOK_EVERY = 0.25  # whether the worker has ended
+ABANDON_TIMEOUT = 4.0
 
-# It finds this package where the worker has found it.
-PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; import raftdeck.keeper; raftdeck.keeper.main()"
+# The phase, the job, its token and its attempt.
+RECORD = struct.Struct("<BQQI")
+SIGN_OF_LIFE = RECORD.pack(Phase.GONE, 0, 0, 0)
+UNSENT_BYTES_MAX = 16 << 20
+
+# It finds this package where the worker has found it. A service manager sends SIGTERM to all processes, and the worker
+# has its grace.
+PROGRAM = """import signal, sys
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+sys.path[:] = sys.argv[1:]
+import raftdeck.keeper
+raftdeck.keeper.main()"""
+
+
+class IfStuck(NamedTuple):
+    """If a job is to stop and the worker stays silent for `after` seconds, the keeper gives all leases up."""
+
+    after: float = math.inf
+    kills: bool = False  # It also kills the worker.
 
 
 class Keeper:
-    """The worker's end. Raises `OSError` if the process cannot be started."""
+    """The engine's end. Raises `OSError` if the process cannot be started."""
 
-    def __init__(self, client: Client, lease: float, count: int, patience: float, kills: bool) -> None:
-        """`patience` is how long a job may take to stop. With `kills`, the worker is killed after that."""
-        if not sys.executable or getattr(sys, "frozen", False) or os.name != "posix":
-            raise OSError("there is no interpreter to start")
-        # In a session of its own, it does not get the Ctrl-C of the worker.
-        command = [sys.executable, "-c", PROGRAM, *sys.path]
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0, start_new_session=True)
-        assert self._process.stdin
-        self._pipe = self._process.stdin
-        pems = client._certificates.pems() if client._certificates else {}
-        settings = [client._arguments, pems, lease, count, patience, kills, os.getpid()]
-        self._pipe.write(json.dumps(settings).encode() + b"\n")
-        os.set_blocking(self._pipe.fileno(), False)
+    def __init__(self, client: Client, lease: float, if_stuck: IfStuck) -> None:
+        settings = {
+            "addresses": [*client._seeds, *client._members],
+            "pems": client._certificates.pems() if client._certificates else {},
+            "token": client._token.text,
+            "token_file": client._token.file,
+            "groups": client.group_count(),
+            "lease": lease,
+            "if_stuck": if_stuck,
+            "worker": os.getpid(),
+        }
+        command = [_interpreter(), "-c", PROGRAM, *map(str, sys.path)]
+        reader, self._pipe = os.pipe()
+        try:
+            # In a session of its own, it does not get the Ctrl-C of the worker.
+            self._process = subprocess.Popen(command, stdin=reader, stdout=subprocess.DEVNULL, start_new_session=True)
+        except BaseException:
+            os.close(self._pipe)
+            raise
+        finally:
+            os.close(reader)
+        os.set_blocking(self._pipe, False)
+        self._unsent = bytearray(json.dumps(settings).encode() + b"\n")
 
-    def tell(self, leases: list[Lease]) -> None:
-        """Does not wait. If the pipe is full, the next message replaces this one."""
-        with suppress(OSError, ValueError):
-            self._pipe.write(b"\n" + json.dumps(leases).encode() + b"\n")
+    def tell(self, changed: Iterable[Lease]) -> None:
+        """Does not wait. What the pipe does not take goes with the next call."""
+        records = [RECORD.pack(lease.phase, lease.job.id, lease.job.token, lease.job.attempt) for lease in changed]
+        self._unsent += b"".join(records) or SIGN_OF_LIFE
+        with suppress(OSError):
+            del self._unsent[: os.write(self._pipe, self._unsent)]
 
     def runs(self) -> bool:
-        return self._process.poll() is None
+        return self._process.poll() is None and len(self._unsent) < UNSENT_BYTES_MAX
 
     def close(self) -> None:
         self._process.kill()
         self._process.wait()
-        self._pipe.close()
+        os.close(self._pipe)
+
+
+class Journal:
+    """The leases of the worker, as its records on the standard input say."""
+
+    def __init__(self, group_count: int) -> None:
+        self.held: dict[tuple[int, int], Lease] = {}
+        self.heard_at = time.monotonic()
+        self._group_count = group_count
+        self._rest = b""
+        os.set_blocking(0, False)
+
+    def read(self) -> bool:
+        """Returns false at the end of the input."""
+        try:
+            while data := os.read(0, 1 << 16):
+                self._apply(self._rest + data)
+        except BlockingIOError:
+            return True
+        return False
+
+    def _apply(self, data: bytes) -> None:
+        whole = len(data) - len(data) % RECORD.size
+        self._rest = data[whole:]
+        self.heard_at = time.monotonic()
+        latest = {(job, token): (phase, attempt) for phase, job, token, attempt in RECORD.iter_unpack(data[:whole])}
+        for (job, token), (phase, attempt) in latest.items():
+            if phase == Phase.GONE:
+                self.held.pop((job, token), None)
+            else:
+                lease = Lease(wire.ClaimedJob(id=job, token=token, attempt=attempt), self._group_count)
+                lease.phase = Phase(phase)
+                self.held[job, token] = lease
 
 
 def main() -> None:
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A service manager sends it to all, and the worker has its grace.
-    with open(0, "rb", buffering=0) as pipe:
-        arguments, pems, lease, count, patience, kills, worker = json.loads(pipe.readline())
-        with credentials.as_files(pems) as files:
-            client = Client(**arguments, **files)
-        rest = b""
-        leases: list[Lease] = []
-        renewed_at, gives_up_at = 0.0, math.inf
-        # A child of the worker may have the pipe open, too.
-        while os.getppid() == worker:
-            wait = max(renewed_at + SILENT_AFTER * lease - time.monotonic(), 0) if renewed_at else SILENT_AFTER * lease
-            if select.select([pipe], [], [], wait)[0]:
-                if not (read := pipe.read(1 << 16)):
-                    return
-                *lines, rest = (rest + read).split(b"\n")
-                for line in lines:
-                    with suppress(ValueError):
-                        leases, renewed_at, gives_up_at = json.loads(line), 0.0, math.inf
-            else:
-                renewed_at = time.monotonic()
-                if os.getppid() != worker or _is_suspended(worker):
-                    continue
-                if renewed_at < gives_up_at:
-                    if not _renew(client, leases, lease, count):
-                        gives_up_at = min(gives_up_at, renewed_at + patience)
-                elif kills:
-                    print("a handler holds the GIL and does not stop; its process is killed", file=sys.stderr)
-                    os.kill(worker, signal.SIGKILL)
+    with open(0, "rb", buffering=0, closefd=False) as pipe:
+        settings = json.loads(pipe.readline())
+    with credentials.as_files(settings["pems"]) as files:
+        client = Client(settings["addresses"], token=settings["token"], **files)
+    client._token.file = settings["token_file"]
+    journal = Journal(settings["groups"])
+    _stand_by(client, journal, settings["worker"], settings["lease"], IfStuck(*settings["if_stuck"]))
+    journal.read()
+    leases.abandon(client, list(journal.held.values()), ABANDON_TIMEOUT)
 
 
-def _renew(client: Client, leases: list[Lease], lease: float, count: int) -> bool:
-    """Returns false if one of the jobs is to stop."""
-    of_group, may_go_on = defaultdict(list), True
-    for job, token, has_run in leases:
-        of_group[groups.of_job(job, count)].append((wire.LeaseRef(job=job, token=token), has_run))
-    for own in of_group.values():
-        request = wire.HeartbeatLeasesRequest(leases=[held for held, _ in own], lease_ms=round(lease * 1000))
-        with suppress(Error):
-            for (_, has_run), renewal in zip(own, client.call(request, lease / 2).renewals, strict=True):
-                may_go_on &= has_run or not (renewal.refused or renewal.cancel_requested)
-    return may_go_on
+def _stand_by(client: Client, journal: Journal, worker: int, length: float, if_stuck: IfStuck) -> None:
+    """Returns when the worker has ended."""
+    renewed_at = 0.0
+    gives_up_at = math.inf
+    # A child of the worker may have the pipe open, too.
+    while journal.read() and os.getppid() == worker:
+        now = time.monotonic()
+        if journal.heard_at > renewed_at:
+            gives_up_at = math.inf
+        if now - max(journal.heard_at, renewed_at) >= SILENT_AFTER * length and not _is_suspended(worker):
+            renewed_at = now
+            if now < gives_up_at:
+                _stand_in(client, list(journal.held.values()), length)
+                if any(lease.stop_reason for lease in journal.held.values()):
+                    gives_up_at = min(gives_up_at, now + if_stuck.after)
+            elif if_stuck.kills:
+                print("a handler holds the GIL and does not stop; its process is killed", file=sys.stderr)
+                os.kill(worker, signal.SIGKILL)
+        time.sleep(READ_EVERY)
+        sockets.wait(0, min(LOOK_EVERY, length / 20))
+
+
+def _stand_in(client: Client, held: list[Lease], length: float) -> None:
+    leases.renew(client, held, length, length / 2)
+    with suppress(Error):
+        for lease in held:
+            if lease.phase == Phase.STARTED_ONCE:
+                leases.record_start(client, lease, length / 4)
+                lease.phase = Phase.STARTED
+
+
+def _interpreter() -> str:
+    """In a program that embeds Python, such as uWSGI, `sys.executable` is that program."""
+    if os.name == "posix" and not getattr(sys, "frozen", False):
+        name = f"python{sys.version_info.major}.{sys.version_info.minor}"
+        for path in (Path(sys.executable or ""), Path(sys.prefix, "bin", name), Path(sys.base_prefix, "bin", name)):
+            if any(word in path.name.lower() for word in ("python", "pypy")) and path.is_file():
+                return str(path)
+    raise OSError("there is no interpreter to start")
 
 
 def _is_suspended(pid: int) -> bool:

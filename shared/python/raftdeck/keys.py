@@ -1,23 +1,17 @@
 """Calls for coordination keys. They have no session, so each request must be safe to do twice."""
 
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-import grpc
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
 from . import jobs_pb2
 from . import keys_pb2 as pb
-from .caller import ATTEMPT_MAX, PAUSE, TIMEOUT, UNDECIDED, Caller, Refused, Unknown, _left, _status
-
-METHODS = {
-    method.input_type.name: (f"/etcdserverpb.{service.name}/{method.name}", method.output_type.name)
-    for service in pb.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
-}
+from .caller import TIMEOUT, Caller, perform
+from .errors import NotDone, Refused, Unknown
+from .steps import Steps, run
 
 
 class Keys:
@@ -26,62 +20,51 @@ class Keys:
         self._timeout = timeout
 
     def call(self, request: Message, timeout: float | None = None) -> Any:
-        """Asks one node after the other. Each of them passes the request on to the leader."""
-        timeout = self._timeout if timeout is None else timeout
-        deadline, patience = time.monotonic() + timeout, min(ATTEMPT_MAX, timeout / 3)
-        path, reply = METHODS[request.DESCRIPTOR.name]
-        while True:
-            address = self._caller._leader
-            try:
-                answer = self._caller._exchange(address, path, request.SerializeToString(), patience)
-                return getattr(pb, reply).FromString(answer)
-            except grpc.RpcError as error:
-                code, text, headers = _status(error)
-            if code not in UNDECIDED:
-                raise Refused(code, text)
-            self._caller._leave(address, headers)
-            time.sleep(PAUSE)
-            if not _left(deadline):
-                raise Unknown(f"no leader replied in time; last attempt at {address}: {text}")
-            patience = min(patience * (2 if code == Code.DEADLINE_EXCEEDED else 1), _left(deadline))
+        return run(self.perform(request, timeout))
 
-    def find_leader(self) -> None:
+    def perform(self, request: Message, timeout: float | None = None) -> Steps[Any]:
+        """Any node passes the request on to the leader."""
+        try:
+            return (yield from perform(self._caller, request, self._timeout if timeout is None else timeout))
+        except NotDone as error:
+            raise Unknown(str(error)) from None
+
+    def find_leader(self, timeout: float = TIMEOUT) -> Steps[None]:
         """Learns the other nodes, and saves later calls the step through a follower. Only the leader reads a job."""
         with suppress(Refused):
-            self._caller.call(jobs_pb2.GetRequest(id=0), self._timeout)
+            yield from perform(self._caller, jobs_pb2.GetRequest(id=0), timeout)
 
-    def grant(self, lease: int, ttl: int) -> None:
+    def grant(self, lease: int, ttl: int) -> Steps[None]:
         """Grants a key lease, unless it exists."""
         try:
-            self.call(pb.LeaseGrantRequest(ID=lease, TTL=ttl))
+            yield from self.perform(pb.LeaseGrantRequest(ID=lease, TTL=ttl))
         except Refused as refusal:
             if refusal.code != Code.FAILED_PRECONDITION:
                 raise
 
-    def watch(self, key: bytes, after: int) -> Iterator[pb.KeyValue]:
-        """Yields each value of a key after a revision, as far as its history goes. Needs grpcio, so no forked child."""
+    def scan(self, folder: bytes, page: int) -> Iterator[pb.KeyValue]:
+        """Yields the keys below a folder, and reads `page` of them at a time."""
+        request = pb.RangeRequest(**below(folder), limit=page)
         while True:
-            address = self._caller._leader
-            rpc = self._caller._channel(address).stream_stream(
-                METHODS["WatchRequest"][0], pb.WatchRequest.SerializeToString, pb.WatchResponse.FromString
-            )
-            create = pb.WatchCreateRequest(key=key, start_revision=after + 1, filters=[pb.WatchCreateRequest.NODELETE])
-            headers = (*self._caller._headers, ("hasleader", "true"))
-            try:
-                # It starts again after some time, because its node may be cut off.
-                for response in rpc(iter([pb.WatchRequest(create_request=create)]), TIMEOUT, headers):
-                    for event in response.events:
-                        after = event.kv.mod_revision
-                        yield event.kv
-                    if response.canceled:
-                        after = max(after, response.compact_revision - 1)
-                        break
-            except grpc.RpcError as error:
-                code, text, trailers = _status(error)
-                if code not in UNDECIDED:
-                    raise Refused(code, text) from None
-                self._caller._leave(address, trailers)
-            time.sleep(PAUSE)
+            reply = self.call(request)
+            yield from reply.kvs
+            if not reply.more:
+                return
+            request.key = reply.kvs[-1].key + b"\0"
+
+    def changes(self, key: bytes, after: int) -> tuple[list[pb.KeyValue], int]:
+        """Waits a few seconds for values of a key after a revision. Also returns the revision for the next call."""
+        create = pb.WatchCreateRequest(key=key, start_revision=after + 1, filters=[pb.WatchCreateRequest.NODELETE])
+        reply = self.call(pb.WatchRequest(create_request=create))
+        if reply.events:
+            return [event.kv for event in reply.events], reply.events[-1].kv.mod_revision
+        if reply.canceled and not reply.compact_revision:
+            raise Refused(Code.PERMISSION_DENIED, reply.cancel_reason)
+        now = self.call(pb.RangeRequest(key=key))
+        newer = [value for value in now.kvs if value.mod_revision > after]
+        if not newer or newer[0].mod_revision < reply.compact_revision:
+            return newer, now.header.revision
+        return [], max(after, reply.compact_revision - 1)
 
 
 def below(folder: bytes) -> dict[str, Any]:
@@ -99,3 +82,7 @@ def put(key: bytes, value: bytes = b"", lease: int = 0) -> pb.RequestOp:
 
 def get(key: bytes) -> pb.RequestOp:
     return pb.RequestOp(request_range=pb.RangeRequest(key=key))
+
+
+def delete(**span: Any) -> pb.RequestOp:
+    return pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(**span))

@@ -4,23 +4,22 @@ Law: a lease counts from when the request that renewed it was sent. So the holde
 can hold.
 """
 
-import asyncio
 import math
 import os
 import re
 import secrets
 import threading
 import time
-from collections.abc import Iterator
 from contextlib import suppress
-from typing import Self
 
 from grpc import StatusCode as Code
+from typing_extensions import Self
 
 from . import jobs_pb2 as wire
 from . import keys
 from . import keys_pb2 as pb
 from .caller import PAUSE, Caller, Error, Refused
+from .steps import Steps, run, run_async, sleep
 from .values import process_name
 
 # In seconds.
@@ -63,65 +62,62 @@ class Lock:
             raise LockLost(f"the lock {self.name} was lost: {self._lost}")
 
     def __enter__(self) -> Self:
-        pauses = self._acquire()
-        try:
-            for pause in pauses:
-                time.sleep(pause)
-        except BaseException:
-            self._release()
-            raise
+        run(self._acquire())
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:
-        try:
-            if not failure:
-                self.check()
-        finally:
-            self._release()
+        run(self._leave(failure))
 
     async def __aenter__(self) -> Self:
-        pauses = self._acquire()
-        try:
-            while pause := await asyncio.to_thread(next, pauses, 0.0):
-                await asyncio.sleep(pause)
-        except BaseException:
-            await asyncio.to_thread(self._release)
-            raise
+        await run_async(self._acquire())
         return self
 
     async def __aexit__(self, failure: object, *_: object) -> None:
-        await asyncio.to_thread(self.__exit__, failure)
+        await run_async(self._leave(failure))
 
     @property
     def _key(self) -> bytes:
         return f"{self.name}/{self._lease:x}".encode()
 
-    def _acquire(self) -> Iterator[float]:
+    def _acquire(self) -> Steps[None]:
         if self._lease:
             raise RuntimeError("this lock was used before; expected a new one from `lock`")
         self._lease, self._pid = 1 + secrets.randbelow(2**63 - 1), os.getpid()
-        return self._wait_for_turn()
+        try:
+            yield from self._wait_for_turn()
+        except BaseException:
+            yield from self._release()
+            raise
 
-    def _wait_for_turn(self) -> Iterator[float]:
-        """Takes a place in the queue, and yields each pause until it holds the lock."""
+    def _leave(self, failure: object) -> Steps[None]:
+        try:
+            if not failure:
+                self.check()
+        finally:
+            yield from self._release()
+
+    def _wait_for_turn(self) -> Steps[None]:
+        """Takes a place in the queue, and waits until it holds the lock."""
         deadline, pause = time.monotonic() + (math.inf if self._timeout is None else self._timeout), PAUSE / 4
-        self._keys.find_leader()
+        yield from self._keys.find_leader()
         self._valid_until = time.monotonic() + self._ttl
-        self._keys.grant(self._lease, self._ttl)
+        yield from self._keys.grant(self._lease, self._ttl)
         value = process_name(self._pid) + (f" limit={self._limit}" if self._limit > 1 else "")
         own = [keys.put(self._key, value.encode(), self._lease), keys.get(self._key)]
-        reply = self._keys.call(pb.TxnRequest(compare=[keys.is_absent(self._key)], success=own, failure=own[1:]))
+        reply = yield from self._keys.perform(
+            pb.TxnRequest(compare=[keys.is_absent(self._key)], success=own, failure=own[1:])
+        )
         self.token = reply.responses[-1].response_range.kvs[0].create_revision
         threading.Thread(target=self._keep, name="raftdeck", daemon=True).start()
-        while not self._holds():
+        while not (yield from self._holds()):
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"the lock {self.name} was not free within {self._timeout:g} s")
-            yield pause
+            yield sleep(pause)
             pause = min(1.5 * pause, WAITER_LOOKS_EVERY)
 
-    def _holds(self) -> bool:
+    def _holds(self) -> Steps[bool]:
         oldest = pb.RangeRequest(**keys.below(self.name.encode()), sort_target="CREATE", limit=self._limit)
-        holders = self._keys.call(oldest).kvs
+        holders = (yield from self._keys.perform(oldest)).kvs
         self.check()
         for plain in (holder.key.decode(errors="replace") for holder in holders if not holder.lease):
             raise Refused(Code.OUT_OF_RANGE, f"the lock needs all keys below its name, but {plain} is an ordinary key")
@@ -146,10 +142,10 @@ class Lock:
             except Error:
                 continue  # `check` sees when that has lasted too long.
 
-    def _release(self) -> None:
+    def _release(self) -> Steps[None]:
         """If that fails, the lease expires. A child of `fork()` leaves the lock to its parent."""
         if self._pid == os.getpid():
             self._released.set()
             self._lost = self._lost or "it was released"
             with suppress(Error):
-                self._keys.call(pb.LeaseRevokeRequest(ID=self._lease), min(self._ttl, 4))
+                yield from self._keys.perform(pb.LeaseRevokeRequest(ID=self._lease), min(self._ttl, 4))

@@ -1,177 +1,191 @@
-"""Calls with one request and one reply, over sockets and without threads.
+"""gRPC on one connection of HTTP/2, with the library h2. It takes and returns bytes, and does no I/O."""
 
-It is for a child of `fork()` whose parent has used grpcio, which sometimes hangs there for good. `stream` uses the same
-connections in every process.
-"""
-
-import re
-import select
-import socket
-import ssl
-import threading
-import time
-from collections import defaultdict
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from urllib.parse import unquote
 
-import grpc
+from google.protobuf.message import DecodeError
 from grpc import StatusCode as Code
 from h2 import events
 from h2.config import H2Configuration
 from h2.connection import H2Connection
+from h2.errors import ErrorCodes
 from h2.exceptions import H2Error
-
-# Calls at a time to one node. Each takes a connection.
-CALLS_MAX = 64
+from h2.settings import SettingCodes
 
 CODES = {str(code.value[0]): code for code in Code}
+
+PREFIX_BYTES = 5  # of a message: a flag for compression, and its length
+WINDOW_BYTES = 16 << 20
+STREAM_ID_MAX = 2**30  # The ids of a connection end at twice this.
 
 Headers = list[tuple[str, str]]
 
 
-class Failed(grpc.RpcError):
-    """Answers as the errors of grpcio do."""
+class Failed(Exception):
+    """An attempt at one node has failed."""
 
-    def __init__(self, code: Code, text: str, headers: dict[str, str] | None = None) -> None:
-        self._status = code, text, tuple((headers or {}).items())
-
-    def code(self) -> Code:
-        return self._status[0]
-
-    def details(self) -> str:
-        return self._status[1]
-
-    def trailing_metadata(self) -> tuple[tuple[str, str], ...]:  # type: ignore[override]
-        return self._status[2]
+    def __init__(self, code: Code, text: str, headers: Mapping[str, str] | None = None) -> None:
+        super().__init__(text)
+        self.code = code
+        self.headers = headers or {}
 
 
-class Connections:
-    """The connections of one process."""
+class NotSent(Failed):
+    """The node has certainly not got the request."""
 
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self._tls = tls
-        self._lock = threading.Lock()
-        self._idle: dict[str, list[Connection]] = defaultdict(list)
-        self._places: dict[str, threading.Semaphore] = defaultdict(lambda: threading.Semaphore(CALLS_MAX))
-
-    def call(self, address: str, path: str, request: bytes, headers: Headers, timeout: float) -> bytes:
-        deadline = time.monotonic() + timeout
-        with self._lock:
-            places = self._places[address]
-        if not places.acquire(timeout=timeout):
-            raise Failed(Code.UNAVAILABLE, f"failed to connect to all addresses: {CALLS_MAX} calls are under way")
-        try:
-            connection = self._take(address, deadline)
-            try:
-                reply, status = connection.call(path, request, headers, deadline)
-            except BaseException as error:
-                connection.socket.close()
-                if isinstance(error, OSError | H2Error):
-                    code = Code.DEADLINE_EXCEEDED if isinstance(error, TimeoutError) else Code.UNAVAILABLE
-                    raise Failed(code, str(error)) from None
-                raise
-            with self._lock:
-                self._idle[address].append(connection)
-        finally:
-            places.release()
-        code = CODES.get(status.get("grpc-status", ""), Code.UNKNOWN)
-        if code != Code.OK:
-            raise Failed(code, unquote(status.get("grpc-message", "")), status)
-        if reply[:5] != prefix(reply[5:]):
-            raise Failed(Code.INTERNAL, "the reply is incomplete")
-        return reply[5:]
-
-    def close(self) -> None:
-        with self._lock:
-            for idle in self._idle.values():
-                while idle:
-                    idle.pop().socket.close()
-
-    def _take(self, address: str, deadline: float) -> "Connection":
-        with self._lock:
-            while idle := self._idle[address]:
-                if (connection := idle.pop()).is_open():
-                    return connection
-                connection.socket.close()
-        try:
-            return Connection(address, self._tls, deadline)
-        except (OSError, ValueError) as error:
-            # The client knows by these words that nothing was sent.
-            raise Failed(Code.UNAVAILABLE, f"failed to connect to all addresses: {error}") from None
+    def __init__(self, text: str) -> None:
+        super().__init__(Code.UNAVAILABLE, text)
 
 
-class Connection:
-    def __init__(self, address: str, tls: ssl.SSLContext | None, deadline: float) -> None:
-        self._authority = re.sub(r"^dns:/*", "", address)
-        host, _, port = self._authority.rpartition(":")
-        self.socket = socket.create_connection((host.strip("[]"), int(port)), _left(deadline))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname=host.strip("[]"))
-        self._scheme = "https" if tls else "http"
-        self.h2 = H2Connection(H2Configuration(header_encoding="utf-8"))
-        self.h2.initiate_connection()
-        self._is_ending = False
+class Exchange:
+    """What a node has sent for one request. Whoever waits for it sets `wake`."""
 
-    def is_open(self) -> bool:
-        """Takes what has come while it was idle, such as its end."""
-        poll = select.poll()
-        poll.register(self.socket, select.POLLIN)
-        try:
-            while poll.poll(0):
-                self.exchange(time.monotonic() + 0.1)
-        except (OSError, H2Error):
-            return False
-        return not self._is_ending
+    def __init__(self) -> None:
+        self.messages: deque[object] = deque()
+        self.has_ended = False
+        self.failure: Failed | None = None
+        self.wake: Callable[[], object] = lambda: None
 
-    def begin(self, path: str, headers: Headers) -> int:
-        """Begins a call, and returns the number of its stream."""
-        stream = self.h2.get_next_available_stream_id()
-        own = [(":method", "POST"), (":scheme", self._scheme), (":authority", self._authority), (":path", path)]
-        self.h2.send_headers(stream, [*own, ("content-type", "application/grpc"), ("te", "trailers"), *headers])
+    def has_news(self) -> bool:
+        return bool(self.messages) or self.has_ended
+
+    def end(self, failure: Failed | None = None) -> None:
+        self.failure = failure
+        self.has_ended = True
+        self.wake()
+
+    def cancel(self) -> None:
+        """Says that no one waits for it any more."""
+
+
+class Rpc(Exchange):
+    """One stream of HTTP/2."""
+
+    def __init__(self, channel: "Channel", path: str, headers: Headers, decode: Callable[[bytes], object]) -> None:
+        super().__init__()
+        self.headers: dict[str, str] = {}  # of the reply, with its trailers
+        self.is_accepted = False  # The node has begun a reply.
+        self.unsent = bytearray()  # waits for the window of HTTP/2
+        self.has_last_request = False
+        self._channel = channel
+        self._decode = decode
+        self._received = bytearray()
+        self.id = channel.open(self, path, headers)
+
+    def send(self, message: bytes, is_last: bool) -> None:
+        self.unsent += b"\0" + len(message).to_bytes(4, "big") + message
+        self.has_last_request = is_last
+        self._channel.sending[self.id] = self
+
+    def receive(self, data: bytes) -> None:
+        received = self._received
+        received += data
+        while len(received) >= (end := PREFIX_BYTES + int.from_bytes(received[1:PREFIX_BYTES], "big")):
+            self.messages.append(self._decode(bytes(received[PREFIX_BYTES:end])))
+            del received[:end]
+            self.wake()
+
+    def status(self) -> Failed | None:
+        if "grpc-status" not in self.headers:  # A proxy has answered.
+            return Failed(Code.UNAVAILABLE, f"expected gRPC, got the HTTP status {self.headers.get(':status')}")
+        code = CODES.get(self.headers["grpc-status"], Code.UNKNOWN)
+        return None if code == Code.OK else Failed(code, unquote(self.headers.get("grpc-message", "")), self.headers)
+
+    def cancel(self) -> None:
+        self._channel.reset(self)
+
+
+class Channel:
+    """The state of a connection. `identity` has the headers that all its requests carry."""
+
+    def __init__(self, authority: str, has_tls: bool, identity: Headers) -> None:
+        self.identity = identity
+        self.greeting = Exchange()  # ends when the node has shown that it is alive
+        self.end_reason = ""
+        self.sending: dict[int, Rpc] = {}
+        self._rpcs: dict[int, Rpc] = {}
+        self._target = [(":method", "POST"), (":scheme", "https" if has_tls else "http"), (":authority", authority)]
+        # Checking the headers would be a large part of the cost of a call.
+        config = H2Configuration(
+            header_encoding="latin-1",
+            validate_outbound_headers=False,
+            normalize_outbound_headers=False,
+            validate_inbound_headers=False,
+            normalize_inbound_headers=False,
+        )
+        self._h2 = H2Connection(config)
+        self._h2.initiate_connection()
+        self._h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_BYTES})
+        self._h2.increment_flow_control_window(WINDOW_BYTES)
+
+    def has_room(self) -> bool:
+        return (
+            not self.end_reason
+            and len(self._rpcs) < self._h2.remote_settings.max_concurrent_streams
+            and self._h2.highest_outbound_stream_id < STREAM_ID_MAX
+        )
+
+    def open(self, rpc: Rpc, path: str, headers: Headers) -> int:
+        stream = self._h2.get_next_available_stream_id()
+        fixed = [(":path", path), ("content-type", "application/grpc"), ("te", "trailers")]
+        self._h2.send_headers(stream, [*self._target, *fixed, *self.identity, *headers])
+        self._rpcs[stream] = rpc
         return stream
 
-    def shut_down(self) -> None:
-        """Ends the connection, also if a child of this process has the socket."""
-        socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+    def reset(self, rpc: Rpc) -> None:
+        self.sending.pop(rpc.id, None)
+        if self._rpcs.pop(rpc.id, None):
+            with suppress(H2Error):
+                self._h2.reset_stream(rpc.id, ErrorCodes.CANCEL)
 
-    def call(self, path: str, request: bytes, headers: Headers, deadline: float) -> tuple[bytes, dict[str, str]]:
-        """Returns the body of the reply, and its headers and trailers."""
-        timeout = ("grpc-timeout", f"{min(round(_left(deadline) * 1000), 10**8 - 1)}m")
-        h2, stream = self.h2, self.begin(path, [timeout, *headers])
-        unsent, reply, status = memoryview(prefix(request) + request), bytearray(), dict[str, str]()
-        while True:
-            while size := min(len(unsent), h2.local_flow_control_window(stream), h2.max_outbound_frame_size):
-                h2.send_data(stream, bytes(unsent[:size]), end_stream=size == len(unsent))
-                unsent = unsent[size:]
-            for event in self.exchange(deadline):
-                if getattr(event, "stream_id", None) != stream:
-                    continue
-                if isinstance(event, events.ResponseReceived | events.TrailersReceived):
-                    status.update((str(name), str(value)) for name, value in event.headers)
-                elif isinstance(event, events.DataReceived):
-                    reply += event.data
-                    h2.acknowledge_received_data(event.flow_controlled_length, stream)
-                elif isinstance(event, events.StreamEnded):
-                    self._is_ending |= bool(unsent)
-                    return bytes(reply), status
-                elif isinstance(event, events.StreamReset):
-                    raise ConnectionError("the node has ended the call")
+    def outgoing(self) -> bytes:
+        """Returns what the windows of HTTP/2 permit to send now."""
+        h2 = self._h2
+        for stream, rpc in list(self.sending.items()):
+            unsent = rpc.unsent
+            while unsent and (size := min(h2.local_flow_control_window(stream), h2.max_outbound_frame_size)) > 0:
+                h2.send_data(stream, bytes(unsent[:size]), end_stream=rpc.has_last_request and size >= len(unsent))
+                del unsent[:size]
+            if not unsent:
+                del self.sending[stream]
+        return h2.data_to_send()
 
-    def exchange(self, deadline: float) -> list[events.Event]:
-        self.socket.settimeout(_left(deadline))
-        self.socket.sendall(self.h2.data_to_send())
-        if not (received := self.socket.recv(1 << 16)):
-            raise ConnectionError("the node has closed the connection")
-        news = self.h2.receive_data(received)
-        self._is_ending |= any(isinstance(event, events.ConnectionTerminated) for event in news)
-        return news
+    def receive(self, data: bytes) -> None:
+        try:
+            for event in self._h2.receive_data(data):
+                self._handle(event)
+        except (H2Error, DecodeError) as error:
+            self.end(f"expected gRPC: {error}")
 
+    def end(self, reason: str) -> None:
+        self.end_reason = self.end_reason or reason
+        self.sending.clear()
+        self.greeting.end()
+        while self._rpcs:
+            self._rpcs.popitem()[1].end(Failed(Code.UNAVAILABLE, reason))
 
-def prefix(message: bytes) -> bytes:
-    return b"\0" + len(message).to_bytes(4)
-
-
-def _left(deadline: float) -> float:
-    if (left := deadline - time.monotonic()) <= 0:
-        raise TimeoutError("timed out")
-    return left
+    def _handle(self, event: events.Event) -> None:
+        rpc = self._rpcs.get(getattr(event, "stream_id", 0))
+        if isinstance(event, events.DataReceived):
+            self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+            if rpc and rpc.is_accepted:
+                rpc.receive(event.data)
+        elif isinstance(event, events.RemoteSettingsChanged):
+            self.greeting.end()
+        elif isinstance(event, events.ConnectionTerminated):
+            self.end("the node has ended the connection")
+        elif rpc is None:
+            return
+        elif isinstance(event, events.ResponseReceived | events.TrailersReceived):
+            rpc.headers.update((str(name), str(value)) for name, value in event.headers)
+            rpc.is_accepted |= rpc.headers.get(":status") == "200" and "grpc-status" not in rpc.headers
+        elif isinstance(event, events.StreamEnded):
+            if rpc.unsent or not rpc.has_last_request:
+                self.reset(rpc)
+            self._rpcs.pop(rpc.id, None)
+            rpc.end(rpc.status())
+        elif isinstance(event, events.StreamReset):
+            self.reset(rpc)
+            rpc.end(Failed(Code.UNAVAILABLE, "the node has ended the call"))

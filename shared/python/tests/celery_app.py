@@ -1,10 +1,11 @@
 """An ordinary Celery application. Its URLs come from `CELERY_BROKER_URL` and `CELERY_RESULT_BACKEND`."""
 
 import ctypes
+import json
 import os
 import time
 
-from celery import Celery, group
+from celery import Celery, current_task, group
 from celery.exceptions import Reject
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
@@ -21,12 +22,14 @@ app.conf.update(
         Broadcast("everyone"),
     ],
 )
+app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 
 
 def record(name):
-    """Notes a run in the file `RUNS`."""
+    """Notes a run in the file `RUNS`, with its process and its job."""
+    job = (current_task.request.properties or {}).get("raftdeck", {}).get("job")
     with open(os.environ["RUNS"], "a") as runs:
-        runs.write(f"{name}\n")
+        runs.write(f"{name}\t{os.getpid()}\t{job}\n")
 
 
 @app.task(bind=True)
@@ -81,3 +84,36 @@ def grow(self):
 @app.task(bind=True)
 def replaced(self):
     return self.replace(group(add.s(1, 1), add.s(2, 2)) | total.s())
+
+
+@app.task
+def length(texts):
+    return sum(map(len, texts))
+
+
+@app.task
+def hold():
+    record("hold")
+    while not os.path.exists(os.environ["RUNS"] + ".released"):
+        time.sleep(0.05)
+
+
+@app.task
+def errback(request, error, traceback):
+    record(type(error).__name__)
+
+
+@app.task(bind=True)
+def fails_once(self):
+    if not self.request.delivery_info["redelivered"]:
+        time.sleep(0.1)
+        raise KeyError("first run")
+    return "second run"
+
+
+@app.task(bind=True)
+def sends_and_requeues(self):
+    sent = add.apply_async((1, 1), task_id=f"of-{self.request.id}")
+    if not self.request.delivery_info["redelivered"]:
+        raise Reject("again", requeue=True)
+    return sent.id

@@ -2,27 +2,41 @@
 
 # mypy: disable-error-code="import-untyped,no-untyped-call"
 
+import hashlib
 import re
+import secrets
 import time
-import zlib
-from datetime import UTC, datetime
+from collections import Counter
+from datetime import datetime, timezone
 from functools import lru_cache
 from typing import Any
 
 from kombu.utils import json
 
 from .. import jobs_pb2 as wire
-from .settings import Settings
+from . import context
+from .settings import NOT_IN_NAMES, Settings, plain_name
 
 Message = dict[str, Any]
 
 NAME_BYTES_MAX = 128
+TASK_ID_BYTES_MAX = 64  # in a unique key
 PRIORITY_MAX = 9
+ATTEMPTS_MAX = 1000
+
+# If the last attempt loses its worker, another one gets the job only to tell Celery that the task has failed.
+SPARE_ATTEMPTS = 1
+
+# A client repeats a message only until its call returns. In seconds.
+CLIENT_REPEATS_WITHIN = 600
+
+# Properties of a message. The second replaces the first on delivery, so that publishing it again makes a new job.
+SENT = "raftdeck_sent"
+RECEIVED = "raftdeck"
 
 # An attempt fails only if its worker ends, so the next one need not wait long.
 RETRY_DELAY_MS = 100
 
-NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9._-]")
 QUEUE = re.compile(r"(?:[\w.-]+|[\w.-]*\{[\w.-]+\}[\w.-]*)(?:@[1-9][0-9]?)?", re.ASCII)
 
 # The nodes would run jobs of these names themselves.
@@ -30,9 +44,13 @@ BUILT_IN = {"echo", "sleep", "fail"}
 
 
 def encode(message: Message) -> bytes:
-    body = message["body"]
     head: str = json.dumps({**message, "body": None}, separators=(",", ":"))
-    return b"\n".join([head.encode(), body.encode() if isinstance(body, str) else body])
+    return b"\n".join([head.encode(), body_of(message)])
+
+
+def body_of(message: Message) -> bytes:
+    body = message["body"]
+    return body.encode() if isinstance(body, str) else bytes(body)
 
 
 def decode(payload: bytes) -> Message:
@@ -40,23 +58,72 @@ def decode(payload: bytes) -> Message:
     try:
         message: Message = {**json.loads(head), "body": body}
         message["properties"]["delivery_info"].setdefault("routing_key", "")
+        message["properties"]["delivery_tag"] = None
+        message["headers"] = dict(message.get("headers") or {})
     except (ValueError, LookupError, TypeError, AttributeError):
         raise ValueError(f"expected a message of Celery as the payload, got {payload[:40]!r}") from None
     return message
 
 
+def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
+    message = decode(job.payload)
+    properties = message["properties"]
+    sent = properties.pop(SENT, None)
+    properties[RECEIVED] = {"job": job.id}
+    if isinstance(sent, dict) and isinstance(sent.get("max_attempts"), int):  # Release 0.3.0 has not sent it.
+        properties[RECEIVED]["max_attempts"] = sent["max_attempts"]
+    properties["delivery_info"]["redelivered"] = job.attempt > 1
+    return message
+
+
+def receipt(request: Any) -> dict[str, int]:
+    """Returns the property `RECEIVED` of a task's message."""
+    return dict((getattr(request, "properties", None) or {}).get(RECEIVED, {}))
+
+
 def new_job(queue: str, message: Message, settings: Settings) -> wire.NewJob:
-    headers = message["headers"]
+    headers, properties = message["headers"], message["properties"]
+    task_id = str(headers.get("id") or properties.get("correlation_id") or "")
+    max_attempts = min(settings.max_attempts, ATTEMPTS_MAX - SPARE_ATTEMPTS)
+    # When kombu repeats a message, it passes the same properties.
+    if SENT not in properties:
+        properties[SENT] = {"nonce": _nonce(task_id, headers), "max_attempts": max_attempts}
+    is_of_task = context.role() == context.Role.TASK
+    period = settings.deduplicate if is_of_task else min(settings.deduplicate, CLIENT_REPEATS_WITHIN)
+    # A task that has expired still goes to a worker, which marks it as revoked.
+    expiration = None if "task" in headers or "correlation_id" in properties else properties.get("expiration")
     return wire.NewJob(
         handler=handler_name(headers.get("task") or "message"),
-        queue=queue_name(queue),
+        queue=queue_name(settings.name, queue),
         payload=encode(message),
-        priority=_priority(message["properties"].get("priority") or 0, settings.highest_priority),
+        priority=_priority(properties.get("priority") or 0, settings.highest_priority),
         run_at_ms=_run_at_ms(headers["eta"]) if headers.get("eta") else None,
-        max_attempts=settings.max_attempts,
+        expires_ms=max(int(expiration), 1) if expiration else None,
+        max_attempts=max_attempts + SPARE_ATTEMPTS,
         retry_delay_ms=RETRY_DELAY_MS,
+        unique=wire.Unique(key=unique_key(settings.name, task_id, properties[SENT]["nonce"]), period_ms=1000 * period),
         allow_unknown_handler=True,
     )
+
+
+def unique_key(application: str, task_id: str, nonce: str) -> str:
+    return f"{plain_name(task_id, TASK_ID_BYTES_MAX)}/{application}/{nonce}"
+
+
+def digest(data: bytes) -> str:
+    return hashlib.blake2b(data, digest_size=8).hexdigest()
+
+
+def _nonce(task_id: str, headers: dict[str, Any]) -> str:
+    """Tells apart the messages with one task id. A task that runs again derives the same ones as in its first run."""
+    sender = context.of_thread().get("sender")
+    if task_id and not sender and (request := context.running_request()) and (job := receipt(request).get("job")):
+        sent = vars(request).setdefault("_raftdeck_sent", Counter())
+        sent[task_id] += 1
+        sender = f"job {job} {sent[task_id]}"
+    if not (task_id and sender):
+        return secrets.token_hex(8)
+    return digest(f"{sender} {task_id} {headers.get('task')} {headers.get('group')}".encode())
 
 
 @lru_cache(4096)
@@ -66,11 +133,9 @@ def handler_name(task: str) -> str:
 
 
 @lru_cache(4096)
-def queue_name(queue: str) -> str:
-    """A name that the cluster does not take gets a checksum, which keeps it apart from similar ones."""
-    if QUEUE.fullmatch(queue) and len(queue) <= NAME_BYTES_MAX:
-        return queue
-    return f"{NOT_IN_NAMES.sub('_', queue)[: NAME_BYTES_MAX - 9]}-{zlib.crc32(queue.encode()):08x}"
+def queue_name(application: str, queue: str) -> str:
+    name = f"{application}.{queue}" if application else queue
+    return name if QUEUE.fullmatch(name) and len(name) <= NAME_BYTES_MAX else plain_name(name or " ", NAME_BYTES_MAX)
 
 
 def _priority(priority: object, highest: int) -> int:
@@ -83,8 +148,8 @@ def _priority(priority: object, highest: int) -> int:
 def _run_at_ms(eta: str) -> int | None:
     """As for Celery's worker, a time without a zone is in UTC."""
     try:
-        at = datetime.fromisoformat(eta)
+        at = datetime.fromisoformat(eta.replace("Z", "+00:00"))
     except ValueError:
         raise ValueError(f"expected a time in ISO 8601 as the eta, got {eta!r}") from None
-    seconds = at.replace(tzinfo=at.tzinfo or UTC).timestamp()
+    seconds = at.replace(tzinfo=at.tzinfo or timezone.utc).timestamp()
     return int(seconds * 1000) + 1 if seconds > time.time() else None

@@ -1,38 +1,48 @@
-"""The transport for kombu. A message for a queue is a job; a broadcast is a new value of a key, which is watched."""
+"""The transport for kombu. A message for a queue is a job; bindings and broadcasts are keys."""
 
 # kombu has few annotations.
 # mypy: disable-error-code="import-untyped,no-untyped-call,assignment", allow-subclassing-any
 
 import json
+import os
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
+from importlib import import_module
 from importlib.metadata import version
-from typing import Any
+from typing import Any, ClassVar
 from urllib.parse import quote
 
 from amqp.protocol import queue_declare_ok_t
+from celery import canvas, current_app, signals
+from celery.worker import state
 from kombu.exceptions import ChannelError
 from kombu.transport import virtual
 from kombu.utils.uuid import uuid
 
-from .. import jobs_pb2 as wire
 from .. import keys
 from .. import keys_pb2 as pb
-from ..client import TIMEOUT, NotDone, Unknown
-from . import messages
-from .link import AgentEnded, Link
+from ..caller import TIMEOUT, count_groups
+from ..errors import NotDone, Unknown
+from ..leases import DONE, RELEASED
+from ..steps import run
+from . import broadcasts, context, messages, revokes
+from .broadcasts import Subscription
+from .consumer import Delivery, Inbox, JobConsumer
+from .context import Role
 from .messages import Message, queue_name
-from .settings import Settings, client_of
+from .publisher import OF_CLIENT, ProducerBatch, Publisher, batched
+from .requests import REVOKED
+from .settings import Settings, client_of, reportable, warn_of_ignored
+from .store import store_of
 
 WAITING = ("available", "scheduled", "retryable")
-CANCELS_AT_A_TIME = 32
 
 # The event loop gets its turn after this many seconds of deliveries. The pool `solo` runs a task in each.
 DELIVER_FOR = 0.005
 
-Lease = tuple[int, int]  # the job and its token; the delivery tag of its message
+Tag = tuple[int, int] | None  # the job and its token; a broadcast has none
 
 
 class Channel(virtual.Channel):
@@ -41,150 +51,222 @@ class Channel(virtual.Channel):
 
     def __init__(self, connection: "Transport", **options: Any) -> None:
         super().__init__(connection, **options)
+        self.unsettled: dict[Tag, Delivery] = {}  # A task's request takes its own from here.
         self._transport = connection
-        self._unsettled: set[Lease] = set()
+        self._store = connection.store
         self._tags: dict[str, str] = {}  # the queue of each consumer
 
-    def queue_declare(self, queue: str = "", passive: bool = False, **_: Any) -> Any:
+    def queue_declare(self, queue: str = "", passive: bool = False, **options: Any) -> Any:
         """A queue exists once it has a job. Counting costs a call, so only a passive declaration does it."""
-        size = self._transport.cluster.count(*WAITING, queue=queue_name(queue)) if passive and queue else 0
+        for argument in options.get("arguments") or {}:
+            if argument != "x-max-priority" or not self._transport.settings.highest_priority:
+                warn_of_ignored(f"the queue argument {argument}")
+        size = self._transport.cluster.count(*WAITING, queue=self._name(queue)) if passive and queue else 0
         return queue_declare_ok_t(queue or f"amq.gen-{uuid()}", size, 0)
+
+    def prepare_queue_arguments(self, arguments: Any, **limits: Any) -> Any:
+        # Celery sets the two times for its own queues, which end with their connection here.
+        given = {name: value for name, value in limits.items() if value and name not in ("expires", "message_ttl")}
+        return {**arguments, **{"x-" + name.replace("_", "-"): value for name, value in given.items()}}
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", *_: Any, **__: Any) -> None:
         if not exchange:
             return
         kind = self.typeof(exchange).type
-        if kind == "fanout" or _is_of_celery(exchange):
-            self._transport.listen(queue, exchange, kind, routing_key)
-            queue = routing_key = ""
-        if not _is_of_celery(exchange) and not (exchange == routing_key == queue and kind == "direct"):
-            self._transport.keys.call(pb.PutRequest(key=_binding(exchange, kind, routing_key, queue)))
+        is_of_celery = self._transport.is_of_celery(exchange)
+        # A worker binds queues when it starts and for `add_consumer`, and cannot go on without them.
+        with context.using("role", Role.TASK if context.role() == Role.TASK else Role.CLIENT):
+            if kind == "fanout" or is_of_celery:
+                self._transport.subscribe(queue, exchange).patterns.add(routing_key)
+                queue = routing_key = ""
+            if not is_of_celery and not (exchange == routing_key == queue and kind == "direct"):
+                self._store.call(pb.PutRequest(key=self._binding(exchange, routing_key, queue)))
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", *_: Any, **__: Any) -> None:
-        key = _binding(exchange, self.typeof(exchange).type, routing_key, queue)
-        self._transport.keys.call(pb.DeleteRangeRequest(key=key))
+        self._store.call(pb.DeleteRangeRequest(key=self._binding(exchange, routing_key, queue)))
 
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Cancels the tasks that wait."""
-        cluster = self._transport.cluster
-        jobs = [job.id for job in cluster.jobs(*WAITING, queue=queue_name(queue), limit=None)]
-        with ThreadPoolExecutor(CANCELS_AT_A_TIME) as threads:
-            return sum(reply.state == wire.JOB_STATE_CANCELLED for reply in threads.map(cluster.cancel, jobs))
+        return self._transport.cluster.cancel_all(f'state:{",".join(WAITING)} queue:"{self._name(queue)}"').done
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
-        if not self._transport.listeners.pop(queue, None) and not if_empty:
+        subscriptions = self._transport.subscriptions.pop(queue, {})
+        for subscription in subscriptions.values():
+            subscription.stop()
+        if not subscriptions and not if_empty:
             self.queue_purge(queue)
 
     def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
-        transport = self._transport
         message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
         queues = self._route(exchange, routing_key) if exchange else {routing_key}
         if not queues and "task" in message["headers"]:
             raise ValueError(f"no queue is bound to the exchange {exchange!r} with the routing key {routing_key!r}")
         for queue in queues:
             if exchange and not queue:
-                transport.keys.call(pb.PutRequest(key=_broadcasts(exchange), value=messages.encode(message)))
+                self._broadcast(exchange, message)
             else:
-                transport.cluster.call(wire.SubmitRequest(job=messages.new_job(queue, message, transport.settings)))
+                self._transport.publisher.publish(queue, message)
 
-    def _route(self, exchange: str, routing_key: str) -> set[str]:
-        """Returns the queues that get a message. The empty name stands for a broadcast."""
-        if _is_of_celery(exchange):
-            return {""}
-        folder, queues = _bindings(exchange), set()
-        for binding in self._transport.keys.call(pb.RangeRequest(**keys.below(folder))).kvs:
-            kind, pattern, queue = json.loads(binding.key[len(folder) + 1 :])
-            if self.matches(kind, pattern, routing_key):
-                queues.add(queue)
-        # Celery binds a queue so by default. That is not stored, so that most programs need no keys to send a task.
-        return queues or ({routing_key} if exchange == routing_key else set())
-
-    def matches(self, kind: str, pattern: str, routing_key: str) -> bool:
-        exchange: Any = self.exchange_types[kind]
-        return bool(exchange.lookup([exchange.prepare_bind("queue", "", pattern, None)], "", routing_key, None))
+    def create_publish_batch(self, max_size: int) -> ProducerBatch:
+        return ProducerBatch(self, max_size)
 
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: Any
     ) -> None:
-        def deliver(raw: Message, lease: Lease | None) -> None:
-            raw["properties"]["delivery_tag"] = lease
-            message = self.Message(raw, channel=self)
-            if lease:
-                self._unsettled.add(lease)
-            if no_ack:
-                self.basic_ack(lease)
-            callback(message)
+        def deliver_job(delivery: Delivery) -> None:
+            callback(self._message(delivery, no_ack))
 
+        def deliver_broadcast(exchange: str, patterns: set[str], raw: Message) -> bool:
+            kind, routing_key = self.typeof(exchange).type, raw["properties"]["delivery_info"]["routing_key"]
+            if is_wanted := any(self._matches(kind, pattern, routing_key) for pattern in patterns):
+                callback(self.Message(raw, channel=self))
+            return is_wanted
+
+        transport = self._transport
         self._tags[consumer_tag] = queue
-        self._transport.consume(queue, self, deliver)
+        for exchange, subscription in transport.subscriptions.get(queue, {}).items():
+            subscription.start(transport.inbox, _prepare, partial(deliver_broadcast, exchange, subscription.patterns))
+        if queue not in transport.subscriptions:
+            transport.jobs.callbacks[queue] = deliver_job
+            transport.inbox.add(transport.jobs.update)  # The first claim is to name the further queues, too.
 
     def basic_cancel(self, consumer_tag: str) -> None:
         if (queue := self._tags.pop(consumer_tag, None)) is not None:
             self._transport.cancel(queue)
 
-    def basic_get(self, queue: str, *_: Any, **__: Any) -> None:
-        raise NotImplementedError("Raftdeck has no basic_get; use a consumer, and raftdeck:// in place of rpc://")
+    def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
+        delivery = self._transport.jobs.get(queue)
+        return delivery and self._message(delivery, no_ack)
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
-        self._transport.prefetch = prefetch_count
-        self._transport.tell_agent()
+        self._transport.set_prefetch(prefetch_count)
 
-    def basic_ack(self, delivery_tag: Lease | None, multiple: bool = False) -> None:
-        self._settle(delivery_tag, "ack")
+    def basic_ack(self, delivery_tag: Tag, multiple: bool = False) -> None:
+        if delivery_tag not in self.unsettled:
+            return
+        tags = list(self.unsettled) if multiple else [delivery_tag]
+        for tag in tags[: tags.index(delivery_tag) + 1]:
+            delivery = self.unsettled.pop(tag)
+            is_revoked = str(delivery.message["headers"].get("id")) in state.revoked
+            context.deferred.get().after_all(partial(delivery.settle, REVOKED if is_revoked else DONE))
 
-    def basic_reject(self, delivery_tag: Lease | None, requeue: bool = False) -> None:
-        self._settle(delivery_tag, *(["release"] if requeue else ["discard", "the worker has rejected the message"]))
+    def basic_reject(self, delivery_tag: Tag, requeue: bool = False) -> None:
+        if delivery := self.unsettled.pop(delivery_tag, None):
+            delivery.settle(delivery.rejection(requeue))
 
     def basic_recover(self, requeue: bool = False) -> None:
-        for lease in list(self._unsettled):
-            self._settle(lease, "release")
-
-    def _settle(self, lease: Lease | None, outcome: str, error: str = "") -> None:
-        if lease in self._unsettled:
-            self._unsettled.discard(lease)
-            self._transport.link.send("settle", lease, (outcome, error))
+        while self.unsettled:
+            self.unsettled.popitem()[1].settle(RELEASED)
 
     def close(self) -> None:
-        for tag in list(self._tags):
-            self.basic_cancel(tag)
-        self.basic_recover()
+        if self._transport.consumes_here():
+            for tag in list(self._tags):
+                self.basic_cancel(tag)
+            self.basic_recover()
         super().close()
+
+    def _message(self, delivery: Delivery, no_ack: bool) -> Any:
+        lease = delivery.lease
+        tag = delivery.message["properties"]["delivery_tag"] = (lease.job.id, lease.job.token)
+        if no_ack:
+            delivery.settle(DONE)
+        else:
+            self.unsettled[tag] = delivery
+            if context.role() != Role.LOOP:  # Only Celery's worker says when it starts a message.
+                delivery.consumer.engine.start(lease)
+        return self.Message(delivery.message, channel=self)
+
+    def _broadcast(self, exchange: str, message: Message) -> None:
+        is_event = exchange == self._transport.event_exchange
+        is_control = exchange.endswith(".pidbox")
+        if is_event or (is_control and exchange.startswith("reply.")):
+            broadcasts.outbox.get().add(self._store, exchange, is_event, messages.encode(message))
+        elif context.must_not_wait():
+            context.deferred.get().add(partial(self._broadcast, exchange, message))
+        else:
+            broadcasts.send(self._store, exchange, messages.encode(message))
+            if is_control:
+                revokes.revoke(self._transport.settings, self._store, revokes.task_ids(message))
+
+    def _route(self, exchange: str, routing_key: str) -> set[str]:
+        """Returns the queues that get a message. The empty name stands for a broadcast."""
+        if self._transport.is_of_celery(exchange):
+            return {""}
+        folder, queues = self._bindings(exchange), set()
+        for binding in self._store.call(pb.RangeRequest(**keys.below(folder))).kvs:
+            kind, pattern, queue = json.loads(binding.key[len(folder) + 1 :])
+            if self._matches(kind, pattern, routing_key):
+                queues.add(queue)
+        # Celery binds a queue so by default. That is not stored, so that most programs need no keys to send a task.
+        return queues or ({routing_key} if exchange == routing_key else set())
+
+    def _matches(self, kind: str, pattern: str, routing_key: str) -> bool:
+        exchange: Any = self.exchange_types[kind]
+        return bool(exchange.lookup([exchange.prepare_bind("queue", "", pattern, None)], "", routing_key, None))
+
+    def _name(self, queue: str) -> str:
+        return queue_name(self._transport.settings.name, queue)
+
+    def _bindings(self, exchange: str) -> bytes:
+        return self._store.key(f"bindings/{quote(exchange, safe='')}")
+
+    def _binding(self, exchange: str, pattern: str, queue: str) -> bytes:
+        return self._bindings(exchange) + b"/" + json.dumps([self.typeof(exchange).type, pattern, queue]).encode()
 
 
 class Transport(virtual.Transport):
     Channel = Channel
     can_parse_url = True
     driver_type = driver_name = "raftdeck"
-    connection_errors = recoverable_connection_errors = (NotDone, Unknown, AgentEnded)
+    connection_errors = recoverable_connection_errors = (NotDone, Unknown)
     channel_errors = (ChannelError,)
     recoverable_channel_errors = ()
     implements = virtual.Transport.implements.extend(
-        asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
+        asynchronous=True, batch_publish=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
+
+    # These see each broadcast that a connection of this process receives, outside the consuming thread.
+    before_broadcast: ClassVar[list[Callable[[Message], None]]] = []
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
         self.settings = Settings.parse(client.alt or [client.hostname or ""], client.transport_options)
+        client.transport_options = reportable(client.transport_options)
+        if client.ssl:
+            warn_of_ignored("broker_use_ssl; the option ca turns TLS on")
         self.cluster = client_of(self.settings)
+        self.store = store_of(self.settings, TIMEOUT)
+        self.publisher = Publisher(self.settings)
+        self.event_exchange = current_app.conf.event_exchange
+        self.subscriptions: dict[str, dict[str, Subscription]] = {}  # by queue and exchange
         self._connect_timeout = client.connect_timeout or TIMEOUT
-        self.prefetch = 0
-        # The queues that get broadcasts: the exchange, its type, the pattern, and the revision of the binding.
-        self.listeners: dict[str, dict[tuple[str, str, str], int]] = {}
-        self._consumers: dict[str, tuple[Channel, Callable[[Message, Lease | None], None]]] = {}
-        self._claimed: dict[str, str] = {}  # the name of each queue of jobs in the cluster, and in kombu
-        self._watched: set[str] = set()
-        self._link: Link | None = None
+        self._prefetch = 0
+        # Only a connection that consumes has these, and a child of `fork()` leaves them to its parent.
+        self._pid = 0
+        self._inbox: Inbox | None = None
+        self._jobs: JobConsumer | None = None
         self._loop: Any = None
 
     @property
-    def keys(self) -> keys.Keys:
-        return keys.Keys(self.cluster)
+    def inbox(self) -> Inbox:
+        if not (self._inbox and self.consumes_here()):
+            self._inbox, self._jobs, self._pid = Inbox(), None, os.getpid()
+        return self._inbox
 
     @property
-    def link(self) -> Link:
-        """Only a connection that consumes has an agent."""
-        self._link = self._link or Link(self.settings)
-        return self._link
+    def jobs(self) -> JobConsumer:
+        inbox = self.inbox
+        if not self._jobs:
+            self._jobs = JobConsumer(self.settings, inbox)
+            self._jobs.prefetch = self._prefetch
+        return self._jobs
+
+    def consumes_here(self) -> bool:
+        return self._pid == os.getpid()
+
+    def is_of_celery(self, exchange: str) -> bool:
+        """Whether it carries remote control, its replies, or events. They are only for those who listen now."""
+        return exchange in ("celeryev", self.event_exchange) or exchange.endswith(".pidbox")
 
     def driver_version(self) -> str:
         return version("raftdeck")
@@ -193,107 +275,62 @@ class Transport(virtual.Transport):
         return uri
 
     def establish_connection(self) -> Any:
-        self.cluster.group_count(self._connect_timeout)
+        if context.role() != Role.TASK:  # A task waits when it publishes.
+            run(count_groups(self.cluster, self._connect_timeout, OF_CLIENT))
         return super().establish_connection()
 
     def close_connection(self, connection: Any) -> None:
         super().close_connection(connection)
-        if self._link:
+        if self._inbox and self.consumes_here():
             if self._loop:
                 with suppress(OSError, ValueError):  # The loop may be closed.
-                    self._loop.remove(self._link.descriptor)
-            self._link.close()
-        self._link = self._loop = None
-        self._watched.clear()
+                    self._loop.remove(self._inbox.readable.fileno())
+            if self._jobs:
+                self._jobs.close()
+            self._inbox.close()
+        self._inbox = self._jobs = self._loop = None
 
-    def listen(self, queue: str, exchange: str, kind: str, pattern: str) -> None:
-        """Lets a queue get the broadcasts from now on."""
-        if (exchange, kind, pattern) not in self.listeners.get(queue, {}):
-            now = self.keys.call(pb.RangeRequest(key=_broadcasts(exchange), count_only=True)).header.revision
-            self.listeners.setdefault(queue, {})[exchange, kind, pattern] = now
-
-    def consume(self, queue: str, channel: Any, deliver: Callable[[Message, Lease | None], None]) -> None:
-        self._consumers[queue] = channel, deliver
-        for (exchange, _, _), revision in self.listeners.get(queue, {}).items():
-            if exchange not in self._watched:
-                self._watched.add(exchange)
-                self.link.send("watch", exchange, _broadcasts(exchange), revision)
-        if queue not in self.listeners:
-            self._claimed[queue_name(queue)] = queue
-            self.tell_agent()
+    def subscribe(self, queue: str, exchange: str) -> Subscription:
+        known = self.subscriptions.get(queue, {}).get(exchange)
+        subscription = known or Subscription(self.store, exchange)
+        return self.subscriptions.setdefault(queue, {}).setdefault(exchange, subscription)
 
     def cancel(self, queue: str) -> None:
-        self._consumers.pop(queue, None)
-        if self._claimed.pop(queue_name(queue), None):
-            self.tell_agent()
+        for subscription in self.subscriptions.get(queue, {}).values():
+            subscription.stop()
+        if self._jobs:
+            self._jobs.cancel(queue)
 
-    def tell_agent(self) -> None:
-        if self._claimed or self._link:
-            self.link.send("consume", list(self._claimed), self.prefetch, self.cluster.group_count())
+    def set_prefetch(self, count: int) -> None:
+        self._prefetch = count
+        if self._jobs:
+            self._jobs.prefetch = count
+            self.inbox.add(self._jobs.update)
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
         self._loop = loop
-        loop.add_reader(self.link.descriptor, self._on_readable)
+        loop.add_reader(self.inbox.readable.fileno(), self._on_readable)
+
+    def drain_events(self, connection: Any, timeout: float | None = None, **_: Any) -> None:
+        self.inbox.deliver_one(timeout)
 
     def _on_readable(self) -> None:
         deadline = time.monotonic() + DELIVER_FOR
-        while self._link and time.monotonic() < deadline and (news := self._link.receive(0)):
-            self._take(*news)
-
-    def drain_events(self, connection: Any, timeout: float | None = None, **_: Any) -> None:
-        deadline = None if timeout is None else time.monotonic() + timeout
-        while news := self.link.receive(deadline and deadline - time.monotonic()):
-            if self._take(*news):
-                return
-        raise TimeoutError("timed out")
-
-    def _take(self, kind: str, *news: Any) -> bool:
-        """Returns whether a consumer has got a message."""
-        if kind == "error":
-            raise news[0]
-        return self._take_job(*news) if kind == "job" else self._take_broadcast(*news)
-
-    def _take_job(self, lease: Lease, queue: str, attempt: int, payload: bytes) -> bool:
-        if queue not in self._claimed:
-            self.link.send("settle", lease, ("release", ""))
-            return False
-        try:
-            message = messages.decode(payload)
-        except ValueError as error:
-            self.link.send("settle", lease, ("discard", str(error)))
-            return False
-        message["properties"]["delivery_info"]["redelivered"] = attempt > 1
-        self._consumers[self._claimed[queue]][1](message, lease)
-        return True
-
-    def _take_broadcast(self, exchange: str, revision: int, value: bytes) -> bool:
-        is_taken = False
-        for queue, (channel, deliver) in list(self._consumers.items()):
-            for (source, kind, pattern), since in self.listeners.get(queue, {}).items():
-                if source == exchange and since < revision:
-                    try:
-                        message = messages.decode(value)
-                    except ValueError:
-                        return False  # Someone else has written the key.
-                    if channel.matches(kind, pattern, message["properties"]["delivery_info"]["routing_key"]):
-                        deliver(message, None)
-                        is_taken = True
-                        break
-        return is_taken
+        while self._inbox and time.monotonic() < deadline and (work := self._inbox.take()):
+            work()
 
 
-def _is_of_celery(exchange: str) -> bool:
-    """Whether it carries remote control, its replies, or events. They are only for those who listen now."""
-    return exchange == "celeryev" or exchange.endswith(".pidbox")
+def _prepare(message: Message) -> None:
+    for prepare in list(Transport.before_broadcast):
+        prepare(message)
 
 
-def _broadcasts(exchange: str) -> bytes:
-    return f"celery/broadcasts/{exchange}".encode()
+def _on_worker_init(sender: Any, **_: Any) -> None:
+    # That module needs much of Celery, which a program that only sends tasks need not load.
+    import_module(".housekeeping", __package__).install(sender.app)
 
 
-def _bindings(exchange: str) -> bytes:
-    return f"celery/bindings/{quote(exchange, safe='')}".encode()
+signals.worker_init.connect(_on_worker_init)
 
-
-def _binding(exchange: str, kind: str, pattern: str, queue: str) -> bytes:
-    return _bindings(exchange) + b"/" + json.dumps([kind, pattern, queue]).encode()
+# Celery tells a transport neither where a group begins nor where it ends.
+canvas.group.apply_async = batched(canvas.group.apply_async)

@@ -1,0 +1,432 @@
+"""The lease engine: it registers a worker, and claims, renews and settles its jobs, for `Worker` and for Celery.
+
+Each Raft group has a thread for each of these, so that a slow call or a group without a quorum delays nothing else.
+
+Invariants:
+- a job is completed only with the outcome that its holder has given;
+- a lease is renewed until the cluster has recorded its outcome, or has refused it;
+- `start`, `free_slot` and `settle` never wait for the cluster.
+"""
+
+import math
+import threading
+import time
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import partial
+
+from grpc import StatusCode as Code
+
+from . import groups, leases
+from . import jobs_pb2 as wire
+from .client import Client
+from .errors import Error, Refused
+from .keeper import IfStuck, Keeper
+from .leases import DONE, LEASES_MAX, RELEASED, End, Lease, Outcome, Phase, logged, logger
+from .steps import time_left
+
+# All times are in seconds.
+REGISTER_EVERY = 30.0
+LABELS_EVERY = 1.0  # It registers sooner if they have changed.
+AWAIT_MAX = 10.0  # for a job, without a claim
+CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
+STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
+RETRY_AFTER = 0.5
+KEEPER_RESTART_AFTER = 5.0
+
+# A suspect that cannot run here now waits in the cluster.
+SNOOZED = Outcome(End.RELEASE, delay_ms=1000)
+
+
+class Order(Enum):
+    """From which of its queues a worker takes the next job."""
+
+    OLDEST = auto()
+    IN_TURN = auto()
+    AS_LISTED = auto()
+
+
+@dataclass(frozen=True)
+class Profile:
+    """What kind of worker an engine serves. Its threads call the functions."""
+
+    name: str
+    handlers: Callable[[], list[str]]
+    lease: float
+    deliver: Callable[[list[Lease]], None]
+    on_error: Callable[[Exception], None]  # The worker cannot go on.
+    labels: Callable[[], list[wire.Label]] = list
+    takes_any_handler: bool = False
+    order: Order = Order.OLDEST
+    batch_delay: float = 0.0  # for which an outcome or a free slot waits for others, to share their request
+    spare_attempts: int = 0  # The last attempts of its jobs do not run them.
+    if_stuck: IfStuck = IfStuck()
+
+
+class Engine:
+    def __init__(self, client: Client, profile: Profile) -> None:
+        self._client = client
+        self._profile = profile
+        self._count = client.group_count()
+        self._stopping = threading.Event()  # It claims no more jobs.
+        self._closed = threading.Event()
+        self._is_accepted = False  # by the cluster, at least once
+        self._registrations: dict[int, threading.Thread] = {}
+        self._lock = threading.RLock()  # guards all that follows
+        self._slots_changed = threading.Condition(self._lock)
+        self._has_outcomes: dict[int, threading.Condition] = {}  # for each group that has threads
+        self._queues: list[str] | None = None
+        self._generation = 0  # The threads that claim for earlier queues end.
+        self._slots = 0
+        self._claiming = 0  # slots of pending claims
+        self._turns: deque[object] = deque()  # of the threads that wait for slots
+        self._held: set[Lease] = set()
+        self._occupying: set[Lease] = set()  # those of them that take a slot
+        self._outcomes: dict[int, dict[Lease, Outcome]] = defaultdict(dict)  # that each group is yet to record
+        self._starts: dict[int, dict[Lease, float]] = defaultdict(dict)  # the same, with the time of each
+        self._keeper: Keeper | None = None
+        self._keeper_started_at = 0.0
+        self._start_keeper()
+        self._spawn(self._watch_deadlines)
+
+    def consume(self, queues: Sequence[str] | None, slots: int) -> None:
+        """Claims jobs of these queues from now on: of all if the list is empty, and none for `None`."""
+        with self._lock:
+            self._slots = slots
+            self._slots_changed.notify_all()
+            wanted = None if queues is None else list(queues)
+            if wanted == self._queues:
+                return
+            self._queues = wanted
+            self._generation += 1
+            if wanted is None:
+                return
+            own = groups.of_queues(wanted, self._count)
+            for group in own:
+                self._spawn(partial(self._claim_forever, group, wanted, self._generation, len(own) > 1))
+            # Each group accepts jobs only for the handlers that it knows.
+            for group in own if self._profile.takes_any_handler else groups.of_queues([], self._count):
+                if group not in self._registrations:
+                    self._registrations[group] = self._spawn(partial(self._stay_registered, group))
+
+    def claim_one(self, queue: str, wait: float) -> Lease | None:
+        """Claims a job in the calling thread."""
+        for group in groups.of_queues([queue], self._count):
+            for lease in self._claim(group, self._claim_request([queue], 1, wait))[0]:
+                return lease
+        return None
+
+    def start(self, lease: Lease, only_once: bool = False) -> None:
+        """Notes that a job begins to run. See `Lease.has_started_before` for `only_once`."""
+        with self._lock:
+            phase = Phase.STARTED_ONCE if only_once else Phase.STARTED
+            if lease.phase < phase:
+                self._advance([lease], phase)
+                if only_once:
+                    self._wake_recorder(lease.group)
+                    self._starts[lease.group][lease] = time.monotonic()
+
+    def free_slot(self, lease: Lease) -> None:
+        with self._lock:
+            self._occupying.discard(lease)
+            # Waking a thread is much of the cost of a job, so only when it has something new to do.
+            if self._free() in (1, self._half()):
+                self._slots_changed.notify_all()
+
+    def settle(self, lease: Lease, outcome: Outcome) -> None:
+        """Only the first outcome of a lease counts."""
+        with self._lock:
+            if lease.phase < Phase.ENDED:
+                self._advance([lease], Phase.COMPLETED if outcome == DONE else Phase.ENDED)
+                lease.on_stop = None
+                self._wake_recorder(lease.group)
+                self._outcomes[lease.group][lease] = outcome
+                self._starts[lease.group].pop(lease, None)
+                self.free_slot(lease)
+
+    def flush(self, timeout: float = STOP_TIMEOUT) -> None:
+        """Waits until the cluster has recorded the outcomes."""
+        deadline = time.monotonic() + timeout
+        with self._lock:
+            for group, changed in list(self._has_outcomes.items()):
+                while self._outcomes[group] and time_left(deadline):
+                    changed.wait(time_left(deadline))
+
+    def stop_claims(self) -> None:
+        """Waits for the pending claims."""
+        with self._lock:
+            if self._stopping.is_set():
+                return
+            self._stopping.set()
+            self._slots_changed.notify_all()
+        for thread in self._registrations.values():
+            thread.join()
+        with self._lock:
+            self._slots_changed.wait_for(lambda: not self._claiming, STOP_TIMEOUT)
+
+    def close(self) -> None:
+        """Gives the remaining jobs back. Those that the cluster does not hear of in time expire."""
+        self.stop_claims()
+        cut_short = []
+        for lease in self._leases():
+            if lease.phase == Phase.STARTED_ONCE:
+                cut_short.append(lease)
+            elif lease.phase < Phase.ENDED:
+                lease.stop("the worker stops")
+                self.settle(lease, RELEASED)
+        self.flush()
+        with self._lock:
+            self._closed.set()
+            keeper, self._keeper = self._keeper, None
+            for changed in self._has_outcomes.values():
+                changed.notify_all()
+        leases.abandon(self._client, cut_short, STOP_TIMEOUT)
+        if keeper:
+            keeper.close()
+
+    # Claims.
+
+    def _claim_forever(self, group: int, queues: list[str], generation: int, shares_slots: bool) -> None:
+        def is_current() -> bool:
+            return generation == self._generation and not self._stopping.is_set()
+
+        lists = [queues]
+        if self._profile.order == Order.AS_LISTED:
+            lists = [[queue] for queue in queues if group in groups.of_queues([queue], self._count)]
+        # A claim that waits holds slots, which jobs of other groups or lists may need.
+        waits_apart = shares_slots or len(lists) > 1
+        empty_at: int | None = 0  # the index of the last claim, if it got nothing
+        while is_current():
+            with self._retried("claim jobs"):
+                if waits_apart and empty_at is not None:
+                    claim = self._claim_request(queues, 1, AWAIT_MAX)
+                    awaiting = wire.AwaitJobsRequest(claim=claim, after_index=empty_at)
+                    empty_at = 0
+                    if not self._of(group).call(awaiting, 2 * AWAIT_MAX).available:
+                        continue
+                empty_at = 0
+                with self._reserve(group, shares_slots, is_current) as slots:
+                    if slots:
+                        empty_at = self._claim_first(group, lists, slots, 0 if waits_apart else CLAIM_WAIT)
+
+    def _claim_first(self, group: int, lists: list[list[str]], slots: int, wait: float) -> int | None:
+        """Delivers jobs of the first list of queues that has any. If none has, returns the index of the first claim."""
+        indexes = []
+        for queues in lists:
+            claimed, index = self._claim(group, self._claim_request(queues, slots, wait))
+            if claimed:
+                self._profile.deliver(claimed)
+                return None
+            indexes.append(index)
+        return indexes[0]
+
+    def _claim_request(self, queues: list[str], slots: int, wait: float) -> wire.ClaimRequest:
+        return wire.ClaimRequest(
+            worker=self._profile.name,
+            queues=queues,
+            handlers=["*"] if self._profile.takes_any_handler else self._profile.handlers(),
+            max_jobs=slots,
+            lease_ms=round(self._profile.lease * 1000),
+            wait_ms=round(wait * 1000),
+            round_robin=self._profile.order == Order.IN_TURN and len(queues) != 1,
+        )
+
+    def _claim(self, group: int, request: wire.ClaimRequest) -> tuple[list[Lease], int]:
+        length = self._profile.lease
+        sent_at = time.monotonic()
+        reply = self._of(group).call(request)
+        claimed = [Lease(job, self._count, sent_at + length) for job in reply.jobs]
+        with self._lock:
+            if not claimed or self._closed.is_set():  # If the reply came too late, the leases expire.
+                return [], reply.index
+            self._advance(claimed, Phase.RESERVED)
+        if time.monotonic() - sent_at > length / 2:
+            leases.renew(self._client, claimed, length, length / 2)
+        with self._lock:
+            if group not in self._has_outcomes:
+                self._has_outcomes[group] = threading.Condition(self._lock)
+                self._spawn(partial(self._record_forever, group))
+                self._spawn(partial(self._renew_forever, group))
+            return [lease for lease in claimed if self._admit(lease)], reply.index
+
+    def _admit(self, lease: Lease) -> bool:
+        # A job whose outcome is on its way still suffers from a crash, unless it is only given back.
+        others = (other for other in self._held if self._outcomes[other.group].get(other) is not SNOOZED)
+        must_wait = lease.job.lost_attempts and any(
+            leases.are_kept_apart(lease.job, other.job, self._profile.spare_attempts) for other in others
+        )
+        self._held.add(lease)
+        if must_wait:
+            self.settle(lease, SNOOZED)
+        else:
+            self._occupying.add(lease)
+        return not must_wait
+
+    @contextmanager
+    def _reserve(self, group: int, shares_slots: bool, is_current: Callable[[], bool]) -> Iterator[int]:
+        """Waits for free slots, and holds them for a claim. The groups take turns."""
+        changed = self._slots_changed
+        turn = object()
+        with self._lock:
+            while len(self._outcomes[group]) >= LEASES_MAX and is_current():  # Outcomes must not pile up.
+                self._has_outcomes[group].wait(RETRY_AFTER)
+            self._turns.append(turn)
+            changed.wait_for(lambda: (self._turns[0] is turn and self._free() > 0) or not is_current())
+            if self._profile.batch_delay:
+                changed.wait_for(lambda: self._free() >= self._half(), self._profile.batch_delay)
+            self._turns.remove(turn)
+            limit = min(self._half() if shares_slots else self._slots, LEASES_MAX)
+            slots = max(min(self._free(), limit), 0) if is_current() else 0
+            self._claiming += slots
+            changed.notify_all()
+        try:
+            yield slots
+        finally:
+            with self._lock:
+                self._claiming -= slots
+                changed.notify_all()
+
+    def _free(self) -> int:
+        return self._slots - len(self._occupying) - self._claiming
+
+    def _half(self) -> int:
+        return (self._slots + 1) // 2
+
+    # Outcomes and renewals.
+
+    def _wake_recorder(self, group: int) -> None:
+        if not (self._outcomes[group] or self._starts[group]):
+            self._has_outcomes[group].notify_all()
+
+    def _record_forever(self, group: int) -> None:
+        outcomes, starts, changed = self._outcomes[group], self._starts[group], self._has_outcomes[group]
+        delay = self._profile.batch_delay
+        while not self._closed.is_set():
+            with self._lock:
+                changed.wait_for(lambda: outcomes or starts or self._closed.is_set())
+            if delay:
+                time.sleep(delay)
+            with self._lock:
+                pending = dict(outcomes)
+                # The outcome of a short job makes the record of its start needless.
+                started = [lease for lease, at in starts.items() if time.monotonic() - at >= delay]
+            with self._retried("settle jobs"):
+                for batch in leases.settle(self._client, pending):
+                    with self._lock:
+                        for lease in batch:
+                            del outcomes[lease]
+                        self._held.difference_update(batch)
+                        self._advance(batch, Phase.GONE)
+                        changed.notify_all()
+                for lease in started:
+                    if lease.phase == Phase.STARTED_ONCE:
+                        leases.record_start(self._client, lease)
+                    with self._lock:
+                        starts.pop(lease, None)
+
+    def _renew_forever(self, group: int) -> None:
+        length = self._profile.lease
+        renewed_at = time.monotonic()
+        while not self._closed.wait(time_left(renewed_at + length / 4)):
+            renewed_at = time.monotonic()
+            own = [lease for lease in self._leases() if lease.group == group and not lease.is_lost]
+            leases.renew(self._client, own, length, length / 2)
+
+    def _watch_deadlines(self) -> None:
+        """Stops the jobs that another worker may get, while this one cannot reach the leader."""
+        length = self._profile.lease
+        looked_at = time.monotonic()
+        trusted_until = 0.0
+        while not self._closed.wait(min(length / 20, 1)):
+            now = time.monotonic()
+            if self._keeper and now - looked_at > length / 4:
+                # A job has held the GIL. The next renewal shows whether the keeper has kept the leases.
+                trusted_until = now + length / 2
+            looked_at = now
+            self._tend_keeper()
+            for lease in self._leases():
+                if now >= max(lease.valid_until, trusted_until) and not lease.stop_reason:
+                    lease.stop("the lease was not renewed in time")
+
+    # The keeper.
+
+    def _advance(self, changed: list[Lease], phase: Phase) -> None:
+        for lease in changed:
+            lease.phase = phase
+        if self._keeper:
+            self._keeper.tell(changed)
+
+    def _start_keeper(self) -> None:
+        self._keeper_started_at = time.monotonic()
+        try:
+            self._keeper = Keeper(self._client, self._profile.lease, self._profile.if_stuck)
+            self._keeper.tell(self._held)
+        except OSError as cause:
+            self._keeper_started_at = math.inf
+            logger.warning("a job that holds the GIL for %g s will lose its lease: %s", self._profile.lease, cause)
+
+    def _tend_keeper(self) -> None:
+        with self._lock:
+            if self._keeper and self._keeper.runs():
+                self._keeper.tell([])
+            elif self._keeper:
+                logger.warning("the process that keeps the leases has ended; it is started again")
+                self._keeper.close()
+                self._keeper = None
+            elif time.monotonic() - self._keeper_started_at > KEEPER_RESTART_AFTER and not self._stopping.is_set():
+                self._start_keeper()
+
+    # Registration and threads.
+
+    def _stay_registered(self, group: int) -> None:
+        def register(labels: list[wire.Label], stopping: bool) -> None:
+            name, handlers = self._profile.name, self._profile.handlers()
+            request = wire.RegisterRequest(worker=name, handlers=handlers, labels=labels, stopping=stopping)
+            self._of(group).call(request, STOP_TIMEOUT)
+
+        shown: list[wire.Label] = []
+        due = 0.0
+        while not self._stopping.is_set():
+            if (labels := self._profile.labels()) == shown and time.monotonic() < due:
+                self._stopping.wait(LABELS_EVERY)
+                continue
+            with self._retried("register"):
+                register(labels, stopping=False)
+                shown, due = labels, time.monotonic() + REGISTER_EVERY
+                self._is_accepted = True
+        with logged("register"):
+            register(self._profile.labels(), stopping=True)
+
+    @contextmanager
+    def _retried(self, action: str) -> Iterator[None]:
+        """Logs an error that may pass, and pauses before the caller's next turn."""
+        try:
+            yield
+        except Error as error:
+            if isinstance(error, Refused) and error.code != Code.RESOURCE_EXHAUSTED:
+                awaits_token = error.code == Code.UNAUTHENTICATED and self._is_accepted and self._client._token.file
+                if not awaits_token:
+                    raise
+            logger.warning("cannot %s: %s", action, error)
+            self._closed.wait(RETRY_AFTER)
+
+    def _spawn(self, work: Callable[[], None]) -> threading.Thread:
+        def run() -> None:
+            try:
+                work()
+            except Exception as error:
+                self._profile.on_error(error)
+
+        thread = threading.Thread(target=run, name="raftdeck", daemon=True)
+        thread.start()
+        return thread
+
+    def _of(self, group: int) -> Client:
+        return self._client.in_group(group) if self._count > 1 else self._client
+
+    def _leases(self) -> list[Lease]:
+        with self._lock:
+            return list(self._held)

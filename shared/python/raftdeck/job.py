@@ -1,0 +1,211 @@
+"""A job as its handler gets it, and the exceptions by which a handler decides how it ends."""
+
+import asyncio
+import json
+import threading
+import time
+import traceback
+from collections import deque
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from datetime import datetime, timezone
+from typing import Any
+
+from grpc import StatusCode as Code
+
+from . import jobs_pb2 as wire
+from .client import Client
+from .errors import Refused
+from .leases import RELEASED, End, Outcome, error_text, logged, logger
+from .values import Value, cut, to_bytes
+
+# Limits of the cluster.
+LOG_LINES_MAX = 20
+LOG_LINE_BYTES_MAX = 256
+
+
+class Snooze(Exception):
+    """Raise this to run the job again after some time. The attempt does not count."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(seconds)
+        self.delay_ms = max(round(seconds * 1000), 0)
+
+
+class Discard(Exception):
+    """Raise this to fail the job without further attempts."""
+
+
+class Interrupted(BaseException):
+    """The job is cancelled, its lease is lost, or its worker stops. `except Exception` does not catch this."""
+
+
+class Parent:
+    """A job after which another one runs. `state` is how it has ended, such as `wire.JOB_STATE_COMPLETED`."""
+
+    def __init__(self, client: Client, parent: wire.ParentJob) -> None:
+        self.id = parent.id
+        self.state = parent.state
+        self._client = client
+        self._result = parent.result if parent.HasField("result") else None
+
+    @property
+    def result(self) -> bytes | None:
+        """`None` unless it has completed. A result that did not fit into the claim is read from the cluster."""
+        if self._result is None and self.state == wire.JOB_STATE_COMPLETED:
+            self._result = self._client.get(self.id).result
+        return self._result
+
+    def json(self) -> Any:
+        """Returns the result, read as JSON; `None` if it is absent or empty."""
+        return _json(self.result, f"the result of job {self.id}") if self.result else None
+
+
+class Job:
+    """An attempt at a job, as its handler gets it."""
+
+    def __init__(self, client: Client, claimed: wire.ClaimedJob) -> None:
+        self.id = claimed.id
+        self.queue = claimed.queue
+        self.payload = claimed.payload
+        self.attempt = claimed.attempt  # from 1
+        self.token = claimed.token  # fencing token: greater with each claim
+        self.schedule = claimed.schedule or None  # the name of the schedule that has submitted it
+        self.scheduled_at: datetime | None = None  # the time of that schedule for which it runs
+        if claimed.HasField("scheduled_at_ms"):
+            self.scheduled_at = datetime.fromtimestamp(claimed.scheduled_at_ms / 1000, timezone.utc)
+        self.parents = [Parent(client, parent) for parent in claimed.parents]  # in the order of its `after`
+        self._client = client
+        self._lease = wire.LeaseRef(job=claimed.id, token=claimed.token)
+        self._steps = {step.name: step.value for step in claimed.steps}
+        self._steps_running = 0
+        self._steps_changed = threading.Condition()
+        self._interrupted = threading.Event()
+        self._interrupted_at = float("inf")
+        self._task: Future[Value] | None = None  # of an async handler
+        self._reason = ""
+        self._progress = self._reported = (0, 0)
+        self._lines: deque[str] = deque(maxlen=LOG_LINES_MAX)
+        self._reporting = threading.Lock()  # keeps the reports in order
+
+    def json(self) -> Any:
+        """Returns the payload, read as JSON. If it is none, the job fails without further attempts."""
+        return _json(self.payload, "the payload")
+
+    def check(self) -> None:
+        """Raises `Interrupted` if the handler is to stop."""
+        self.sleep(0)
+
+    def sleep(self, seconds: float) -> None:
+        """Sleeps, and raises `Interrupted` as soon as the handler is to stop."""
+        if self._interrupted.wait(seconds):
+            raise Interrupted(self._reason)
+
+    def step(self, name: str, function: Callable[[], Value]) -> bytes:
+        """Returns the recorded result of a step, or else runs `function` and records its result."""
+        self.check()
+        if name not in self._steps:
+            self._count_steps(1)
+            try:
+                step = wire.Step(name=name, value=to_bytes(function()))
+                self._report(wire.Progress(steps=[step]))
+            finally:
+                self._count_steps(-1)
+            self._steps[name] = step.value
+        return self._steps[name]
+
+    def progress(self, done: int, total: int) -> None:
+        """Says how many units of work are done. Does not wait for the cluster."""
+        checked = wire.Progress(done=min(done, total), total=total)  # A wrong value raises here, in the handler.
+        self._progress = (checked.done, checked.total)
+
+    def log(self, line: str) -> None:
+        """Adds a line to the log of the job, which keeps the last 20. Does not wait for the cluster."""
+        self._lines.append(cut(line, LOG_LINE_BYTES_MAX))
+
+    def _count_steps(self, change: int) -> None:
+        with self._steps_changed:
+            self._steps_running += change
+            self._steps_changed.notify_all()
+
+    def _interrupt(self, reason: str) -> None:
+        if not self._reason:
+            self._reason, self._interrupted_at = reason, time.monotonic()
+        self._interrupted.set()
+        if self._task:
+            self._task.cancel()
+
+    def _await(self, result: Awaitable[Value], loop: asyncio.AbstractEventLoop) -> Value:
+        """Runs an async handler to its end. If it is to stop, it is cancelled."""
+        ended: Future[Value] = Future()
+        stop = self._task = Future()
+
+        async def run() -> None:
+            task = asyncio.current_task()
+            assert task
+            stop.add_done_callback(lambda _: loop.call_soon_threadsafe(task.cancel))
+            try:
+                ended.set_result(await result)
+            except BaseException as error:  # In the loop, `SystemExit` would end all handlers.
+                ended.set_exception(error)
+
+        if self._interrupted.is_set():
+            stop.cancel()
+        asyncio.run_coroutine_threadsafe(run(), loop)
+        error = ended.exception()
+        with self._steps_changed:  # A thread is not cancelled with the task that awaits it.
+            self._steps_changed.wait_for(lambda: not self._steps_running)
+        if isinstance(error, asyncio.CancelledError):
+            self.check()
+        if error is not None:
+            raise error
+        return ended.result()
+
+    def _flush(self) -> None:
+        """Reports new progress and log lines. The lines of a report that fails are dropped."""
+        with self._reporting, logged(f"report on job {self.id}"), suppress(Interrupted):
+            done, total = self._progress
+            lines = [self._lines.popleft() for _ in range(len(self._lines))]
+            if lines or (done, total) != self._reported:
+                self._reported = (done, total)
+                self._report(wire.Progress(done=done, total=total, log=lines))
+
+    def _report(self, progress: wire.Progress) -> None:
+        try:
+            self._client.call(wire.ReportRequest(lease=self._lease, progress=progress))
+        except Refused as error:
+            if error.code != Code.NOT_FOUND:
+                raise
+            self._interrupt(str(error))
+            self.check()
+
+    def _run(self, handler: Callable[["Job"], Value]) -> Outcome:
+        try:
+            return Outcome(End.ACK, _result(handler(self)))
+        except Interrupted:
+            return RELEASED
+        except Snooze as snooze:
+            return Outcome(End.RELEASE, delay_ms=snooze.delay_ms)
+        except Discard as discard:
+            return Outcome(End.DISCARD, error=str(discard))
+        except BaseException as error:
+            logger.exception("attempt %d at job %d failed", self.attempt, self.id)
+            return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()))
+        finally:
+            self._flush()
+
+
+def _json(text: bytes, what: str) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        raise Discard(f"{what} is no JSON: {error}") from error
+
+
+def _result(value: Value) -> bytes:
+    """The handler has done its work, and another attempt would return the same kind of value."""
+    try:
+        return to_bytes(value)
+    except (TypeError, ValueError) as error:
+        raise Discard(f"the result cannot be stored: {error}") from error

@@ -1,0 +1,210 @@
+"""A job lease, and the calls that renew and settle leases. The engine and its keeper both use them."""
+
+import logging
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from enum import Enum, IntEnum, auto
+
+from google.protobuf.message import Message
+from grpc import StatusCode as Code
+
+from . import groups
+from . import jobs_pb2 as wire
+from .caller import TIMEOUT, Caller
+from .errors import Error, Refused
+from .values import cut
+
+# Limits of the cluster.
+LEASES_MAX = 1000
+LEASE_MIN = 1.0  # seconds
+BATCH_BYTES_MAX = 4 << 20
+ERROR_BYTES_MAX = 4096
+
+# The step by which a job that may run only once has started. Its value is the attempt.
+STARTED_STEP = "started"
+
+logger = logging.getLogger("raftdeck")
+
+
+class Phase(IntEnum):
+    """How far a job has got in its worker. It decides what becomes of the job if the worker dies."""
+
+    RESERVED = auto()
+    STARTED = auto()
+    STARTED_ONCE = auto()  # It must not start again.
+    ENDED = auto()
+    COMPLETED = auto()  # It has ended, and has no result.
+    GONE = auto()
+
+
+class End(Enum):
+    ACK = auto()
+    FAIL = auto()
+    DISCARD = auto()
+    CANCEL = auto()  # or discard, for a user who may not cancel
+    RELEASE = auto()
+
+
+@dataclass(frozen=True)
+class Outcome:
+    end: End
+    result: bytes = b""
+    error: str = ""
+    delay_ms: int | None = None
+
+
+DONE = Outcome(End.ACK)
+RELEASED = Outcome(End.RELEASE)
+
+
+class Lease:
+    """A claimed job. Its holder sets `on_stop` and `on_settled`, which threads of the engine call."""
+
+    def __init__(self, job: wire.ClaimedJob, group_count: int, valid_until: float = math.inf) -> None:
+        self.job = job
+        self.ref = wire.LeaseRef(job=job.id, token=job.token)
+        self.group = groups.of_job(job.id, group_count)
+        self.phase = Phase.RESERVED
+        self.valid_until = (
+            valid_until  # It counts from when the request was sent, so it ends before that of the cluster.
+        )
+        self.stop_reason = ""
+        self.is_cancelled = False
+        self.is_lost = False
+        self.on_stop: Callable[[], object] | None = None
+        self.on_settled: Callable[[], object] | None = None
+
+    def may_start(self) -> bool:
+        return self.phase < Phase.ENDED and not self.stop_reason and time.monotonic() < self.valid_until
+
+    def stop(self, reason: str) -> None:
+        self.stop_reason = self.stop_reason or reason
+        if on_stop := self.on_stop:
+            on_stop()
+
+    def has_started_before(self) -> bool:
+        """Whether a job that may run only once has started in a worker that is lost."""
+        first_lost = self.job.attempt - self.job.lost_attempts
+        return any(step.name == STARTED_STEP and int(step.value) >= first_lost for step in self.job.steps)
+
+
+def are_kept_apart(one: wire.ClaimedJob, other: wire.ClaimedJob, spare_attempts: int) -> bool:
+    """Whether one of two jobs may have killed the workers of both, as in `shared/src/worker/suspects.rs`."""
+    if not (one.lost_attempts and other.lost_attempts):
+        return False
+    return any(job.lost_attempts > 1 or job.attempt + spare_attempts >= job.max_attempts for job in (one, other))
+
+
+def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float) -> None:
+    """Stops the jobs that are cancelled or have lost their leases."""
+    for batch in _batches(leases):
+        request = wire.HeartbeatLeasesRequest(leases=[lease.ref for lease in batch], lease_ms=round(length * 1000))
+        sent_at = time.monotonic()
+        with logged("renew leases"):
+            for lease, renewal in zip(batch, client.call(request, timeout).renewals, strict=True):
+                if not renewal.refused:
+                    lease.valid_until = sent_at + length
+                if (renewal.refused or renewal.cancel_requested) and lease.phase < Phase.ENDED:
+                    lease.is_lost = bool(renewal.refused)
+                    lease.is_cancelled = renewal.cancel_requested
+                    lease.stop(renewal.refused or "the job is cancelled")
+
+
+def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIMEOUT) -> Iterator[list[Lease]]:
+    """Yields the leases of each request that the cluster has decided. After an error, the rest can be sent again."""
+    alike = defaultdict(list)
+    for lease, outcome in outcomes.items():
+        alike[outcome.end, outcome.delay_ms].append(lease)
+    for leases in alike.values():
+        largest = max(len(outcomes[lease].result) + ERROR_BYTES_MAX for lease in leases)
+        for batch in _batches(leases, max(min(BATCH_BYTES_MAX // largest, LEASES_MAX), 1)):
+            _settle_alike(client, {lease: outcomes[lease] for lease in batch}, timeout)
+            yield batch
+
+
+def record_start(client: Caller, lease: Lease, timeout: float = TIMEOUT) -> None:
+    step = wire.Step(name=STARTED_STEP, value=b"%d" % lease.job.attempt)
+    with suppress(Refused):  # The lease has ended.
+        client.call(wire.ReportRequest(lease=lease.ref, progress=wire.Progress(steps=[step])), timeout)
+
+
+def abandon(client: Caller, leases: list[Lease], timeout: float) -> None:
+    """Settles the jobs of a worker that has ended. Only those that it was running lose an attempt."""
+    known = {Phase.RESERVED: RELEASED, Phase.COMPLETED: DONE}
+    with logged("give jobs back"):
+        list(settle(client, {lease: known[lease.phase] for lease in leases if lease.phase in known}, timeout))
+        for lease in leases:
+            if lease.phase == Phase.STARTED_ONCE:
+                record_start(client, lease, timeout)
+    # They expire instead of failing, so that the next worker knows them as suspects.
+    renew(client, [lease for lease in leases if lease.phase not in known], LEASE_MIN, timeout)
+
+
+def error_text(error: BaseException, traceback: str) -> str:
+    """Keeps the end of a long traceback, which has the line that failed."""
+    head = cut(f"{type(error).__name__}: {error}", ERROR_BYTES_MAX // 2) + "\n"
+    tail = traceback.encode(errors="replace")[len(head.encode()) - ERROR_BYTES_MAX :]
+    return head + tail.decode(errors="ignore")
+
+
+@contextmanager
+def logged(action: str) -> Iterator[None]:
+    """Logs the error of a call and continues."""
+    try:
+        yield
+    except Error as error:
+        logger.warning("cannot %s: %s", action, error)
+
+
+def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float) -> None:
+    for lease, outcome in outcomes.items():
+        if outcome.end == End.CANCEL and not lease.is_cancelled:
+            with suppress(Refused):
+                client.call(wire.CancelRequest(id=lease.job.id), timeout)
+    try:
+        reply = client.call(_request(outcomes), timeout)
+    except Refused as refusal:
+        if refusal.code in (Code.RESOURCE_EXHAUSTED, Code.UNAUTHENTICATED):
+            raise
+        for lease, outcome in outcomes.items():
+            if len(outcomes) > 1:  # One outcome must not spoil the others.
+                _settle_alike(client, {lease: outcome}, timeout)
+            elif outcome.end in (End.ACK, End.RELEASE) and refusal.code == Code.INVALID_ARGUMENT:
+                # A result that is too large would be so again.
+                end = End.DISCARD if outcome.end == End.ACK else End.FAIL
+                _settle_alike(client, {lease: Outcome(end, error=str(refusal))}, timeout)
+            else:
+                logger.warning("cannot settle job %d: %s", lease.job.id, refusal)
+        return
+    for lease, settled in zip(outcomes, reply.settled, strict=True):
+        if settled.refused and not lease.stop_reason:
+            logger.warning("cannot settle job %d: %s", lease.job.id, settled.refused)
+        if lease.on_settled and not settled.refused:
+            lease.on_settled()
+
+
+def _request(outcomes: dict[Lease, Outcome]) -> Message:
+    first = next(iter(outcomes.values()))
+    if first.end == End.ACK:
+        return wire.AckRequest(acks=[wire.Ack(lease=lease.ref, result=own.result) for lease, own in outcomes.items()])
+    if first.end == End.RELEASE:  # This cancels a job if a client has asked for that.
+        return wire.ReleaseRequest(leases=[lease.ref for lease in outcomes], delay_ms=first.delay_ms)
+    request = wire.FailRequest()
+    for lease, own in outcomes.items():
+        error = cut(own.error, ERROR_BYTES_MAX)
+        is_final = own.end != End.FAIL
+        request.failures.add(lease=lease.ref, error=error, retry_after_ms=own.delay_ms, non_retryable=is_final)
+    return request
+
+
+def _batches(leases: Iterable[Lease], size: int = LEASES_MAX) -> Iterator[list[Lease]]:
+    of_group = defaultdict(list)
+    for lease in leases:
+        of_group[lease.group].append(lease)
+    for own in of_group.values():
+        for start in range(0, len(own), size):
+            yield own[start : start + size]

@@ -1,0 +1,126 @@
+"""A temporary node for tests. `raftdeck_pytest` makes fixtures of it."""
+
+import os
+import shutil
+import socket
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from typing_extensions import Self
+
+from .client import Client
+from .errors import NotDone
+from .worker import Worker
+
+PROGRAM = "raftdeck-node"
+
+# In seconds.
+TIMEOUT = 60.0
+POLL_PAUSE = 0.02
+GRACE = 1.0  # for the jobs that still run at the end of a test
+
+# Another program may take a free port before the node does.
+STARTS_MAX = 3
+
+CLUSTER_FILE = """cluster_id = "test"
+{settings}
+[[nodes]]
+id = 1
+api = "127.0.0.1:{api}"
+peer = "127.0.0.1:{peer}"
+"""
+
+
+class TemporaryNode:
+    """For `with`: a cluster of one node, whose data is deleted at the end. `settings` is TOML for its cluster file."""
+
+    address: str
+    client: Client
+
+    def __init__(self, settings: str = "") -> None:
+        self._settings = settings
+        self._cleanup = ExitStack()
+
+    @property
+    def url(self) -> str:
+        """For Celery's `broker_url`."""
+        return f"raftdeck://{self.address}"
+
+    def __enter__(self) -> Self:
+        program = _find_program()
+        for _ in range(STARTS_MAX):
+            with ExitStack() as cleanup:
+                folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="raftdeck-")))
+                if self._start(program, folder, cleanup):
+                    self._cleanup = cleanup.pop_all()
+                    return self
+                log = (folder / "log").read_text(errors="replace").strip()
+        raise RuntimeError(f"{PROGRAM} has not started: {log[-1000:]}")
+
+    def __exit__(self, *_: object) -> None:
+        self._cleanup.close()
+
+    def run(self, worker: Worker) -> None:
+        """Runs the handlers of a worker on this node until its end, whichever cluster the worker's client names."""
+        self._cleanup.enter_context(_running(worker._copy_for(self.client, GRACE), self.client))
+
+    def _start(self, program: str, folder: Path, cleanup: ExitStack) -> bool:
+        with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+            api, peer = first.getsockname()[1], second.getsockname()[1]
+        (folder / "cluster.toml").write_text(CLUSTER_FILE.format(settings=self._settings, api=api, peer=peer))
+        command = [program, "--cluster", "cluster.toml", "--node", "n1", "--data", "data"]
+        # Such variables are meant for a real cluster.
+        variables = {name: value for name, value in os.environ.items() if not name.startswith("RAFTDECK_")}
+        with (folder / "log").open("w") as log:
+            node = subprocess.Popen(
+                command, cwd=folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+        cleanup.callback(node.wait)
+        cleanup.callback(node.kill)
+        self.address = f"127.0.0.1:{api}"
+        self.client = cleanup.enter_context(Client(self.address))
+        deadline = time.monotonic() + TIMEOUT
+        while node.poll() is None and time.monotonic() < deadline:
+            with suppress(NotDone):
+                return bool(self.client.group_count(1.0))
+        return False
+
+
+@contextmanager
+def _running(worker: Worker, client: Client) -> Iterator[None]:
+    """Begins when the cluster accepts jobs for the worker's handlers."""
+    ended: Future[None] = Future()
+
+    def run() -> None:
+        try:
+            worker.run()
+            ended.set_result(None)
+        except BaseException as error:
+            ended.set_exception(error)
+
+    # Workers of one process have the same name by default.
+    worker.name += f"-{len(client.workers()) + 1}"
+    threading.Thread(target=run, name="raftdeck", daemon=True).start()
+    try:
+        deadline = time.monotonic() + TIMEOUT
+        while worker.name not in [listed.name for listed in client.workers()]:
+            if ended.done() or time.monotonic() > deadline:
+                raise TimeoutError(f"the worker {worker.name} has not registered")
+            time.sleep(POLL_PAUSE)
+        yield
+    finally:
+        worker.stop()
+        ended.result(TIMEOUT)
+
+
+def _find_program() -> str:
+    folder = os.environ.get("RAFTDECK_BIN") or None
+    if not (program := shutil.which(PROGRAM, path=folder)):
+        raise FileNotFoundError(f"expected {PROGRAM} in {folder or 'PATH'}; RAFTDECK_BIN can name its folder")
+    return os.path.abspath(program)

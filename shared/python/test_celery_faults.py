@@ -1,0 +1,230 @@
+"""Tests what becomes of tasks and their jobs when something fails. Each test has an application of its own."""
+
+import os
+import random
+import signal
+
+import pytest
+from celery import chord, group
+from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
+from celery_workers import Workers, children, other_app
+from kombu.exceptions import EncodeError
+from local_cluster import TIMEOUT, until
+from raftdeck import Client, Refused, keys_pb2, wire
+from raftdeck.celery import broadcasts, messages
+from raftdeck.celery.settings import Settings
+from raftdeck.keys import Keys
+from raftdeck.testing import TemporaryNode
+
+
+class Application(Workers):
+    """Sends the tasks of `celery_app` by their names."""
+
+    def __init__(self, url, **settings):
+        super().__init__(url, settings)
+        self.app = other_app(url, **settings)
+
+    def task(self, name, *arguments, **options):
+        return self.app.signature(f"celery_app.{name}", arguments, **options)
+
+    def start(self, *options):
+        return super().start("-Q", "celery", "-c", "1", *options)
+
+
+@pytest.fixture(scope="module")
+def node():
+    with TemporaryNode() as shared:
+        yield shared
+
+
+@pytest.fixture
+def application(node, name, cleanup):
+    return lambda query="", **settings: cleanup.enter_context(Application(f"{node.url}/{name}?{query}", **settings))
+
+
+def job_of(client, result):
+    (job,) = client.jobs(query=f"unique:{result.id}/*")
+    return job
+
+
+@pytest.mark.parametrize(("pool", "is_late"), [("prefork", False), ("gevent", True), ("eventlet", False)])
+def test_a_task_that_raises_is_a_failed_job_and_can_be_retried(node, application, pool, is_late):
+    own = application(task_acks_late=is_late)
+    own.start("--pool", pool)
+    result = own.task("fails_once").delay()
+    job = node.client.wait(job_of(node.client, result).id, TIMEOUT)
+    assert (job.state, own.app.AsyncResult(result.id).state) == (wire.JOB_STATE_DISCARDED, "FAILURE")
+    assert job.error.startswith("KeyError: 'first run'") and "in fails_once" in job.error
+    node.client.retry(job.id)
+    assert node.client.wait(job.id, TIMEOUT).state == wire.JOB_STATE_COMPLETED
+    assert result.get(TIMEOUT) == "second run"
+
+
+def test_a_revoke_cancels_the_job_and_a_cancel_revokes_the_task(node, application):
+    own = application()
+    revoked = own.task("add", 1, 1, countdown=3600).delay()
+    revoked.revoke()
+    assert job_of(node.client, revoked).state == wire.JOB_STATE_CANCELLED
+    unsent = (own.task("add", 1, 1) | own.task("add", 1)).delay()
+    unsent.revoke()
+    total = chord([own.task("add", 1, 1), own.task("add", 1, 1, countdown=3600)], own.task("total")).delay()
+    own.start()
+    (scheduled,) = until(lambda: own.app.control.inspect(["w0@test"], timeout=2).scheduled())["w0@test"]
+    assert scheduled["request"]["id"] == total.parent[1].id
+    node.client.cancel(job_of(node.client, total.parent[1]).id)
+    for result in (revoked, unsent):
+        with pytest.raises(TaskRevokedError):
+            result.get(TIMEOUT)
+    until(total.failed)
+    assert node.client.wait(job_of(node.client, unsent).id, TIMEOUT).state == wire.JOB_STATE_CANCELLED
+
+
+@pytest.mark.parametrize(("is_late", "crashes"), [(True, 2), (False, 1)])
+def test_a_task_that_kills_its_machine_fails_alone(node, application, is_late, crashes):
+    own = application("max_attempts=2&lease=2", task_acks_late=is_late)
+    guilty = own.task("hold").delay()
+    others = group(own.task("add", n, n) for n in range(3)).delay()
+    for crash in range(crashes):
+        worker = own.start()
+        until(lambda crash=crash: own.runs().count("hold") > crash)
+        until(lambda: is_late or node.client.get(job_of(node.client, guilty).id).progress.steps)
+        own.kill(worker)
+    own.start()
+    assert others.get(TIMEOUT) == [0, 2, 4]
+    with pytest.raises(WorkerLostError):
+        guilty.get(TIMEOUT)
+    assert node.client.wait(job_of(node.client, guilty).id, TIMEOUT).state == wire.JOB_STATE_DISCARDED
+    assert own.runs().count("hold") == crashes
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_a_reserved_task_does_not_start_without_its_lease(node, application, pool):
+    own = application("lease=2")
+    own.task("hold").delay()
+    reserved = own.task("add", 1, 1).delay()
+    worker = own.start("--pool", pool)
+    until(lambda: own.runs() and job_of(node.client, reserved).state == wire.JOB_STATE_RUNNING)
+    os.killpg(worker.pid, signal.SIGSTOP)
+    until(lambda: job_of(node.client, reserved).state == wire.JOB_STATE_AVAILABLE)
+    node.client.suspend(job_of(node.client, reserved).id)
+    own.release()
+    os.killpg(worker.pid, signal.SIGCONT)
+    assert own.task("add", 2, 2).delay().get(TIMEOUT) == 4
+    assert reserved.id not in own.runs()
+
+
+def test_chains_pass_a_full_queue_and_a_second_run_sends_nothing_twice(node, application):
+    own = application()
+    chained = (own.task("hold") | own.task("add", 1, 2, immutable=True)).delay()
+    own.start("--prefetch-multiplier", "1")
+    until(own.runs)
+    filler = own.task("add", 0, 0).delay()
+    node.client.set_limits(job_of(node.client, filler).queue, waiting=1)
+    own.release()
+    assert chained.get(TIMEOUT) == 3
+    requeued = own.task("sends_and_requeues").delay()
+    assert own.app.AsyncResult(requeued.get(TIMEOUT)).get(TIMEOUT) == 2
+    assert node.client.count(query=f"unique:{requeued.result}/*") == 1
+
+
+def test_a_time_limit_holds_while_the_cluster_stalls(own_cluster, cleanup):
+    own = cleanup.enter_context(Application(own_cluster.up("--nodes", "1").celery_url()))
+    pid = own_cluster.status()["nodes"][0]["pid"]
+    result = own.task("hold", time_limit=2).delay()
+    worker = own.start("-E")
+    until(own.runs)
+    (child,) = children(worker, is_keeper=False)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        until(lambda: child not in children(worker, is_keeper=False))
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    until(result.failed)
+
+
+def test_results_beyond_their_quota_fail_and_leave_room_for_locks(cleanup):
+    small = cleanup.enter_context(TemporaryNode("[keys]\nstore_mb = 1"))
+    own = cleanup.enter_context(Application(small.url))
+    own.start()
+    results = [own.task("text", 30_000).delay() for _ in range(40)]
+    with pytest.raises(EncodeError, match="celery_percent"):
+        results[-1].get(TIMEOUT)
+    total = chord([own.task("add", 1, 1)] * 2, own.task("total")).delay()
+    until(total.failed)
+    with small.client.lock("other"):
+        assert own.app.control.ping(["w0@test"], timeout=TIMEOUT)
+
+
+def test_a_chord_outlasts_results_or_fails_with_an_error(application):
+    own = application(result_expires=1)
+    limited = other_app(own.url, result_chord_expires=1)
+    for sender, label in [(own.app, "lasts"), (limited, "expires")]:
+        parts = [sender.signature("celery_app.add", (1, 1), countdown=delay) for delay in (0, 5)]
+        callback = sender.signature("celery_app.total", task_id=label).on_error(own.task("errback"))
+        chord(parts, callback, app=sender).delay()
+    own.start()
+    until(lambda: {"lasts", ChordError.__name__} <= set(own.runs()))
+
+
+@pytest.mark.parametrize(("strategy", "order"), [("round_robin", "ababaa"), ("priority", "bbaaaa")])
+def test_a_worker_serves_its_queues_as_on_redis(application, strategy, order):
+    own = application(f"queue_order_strategy={strategy}")
+    taken = []
+    with own.app.connection_for_read() as connection:
+        for queue in "aaaabb":
+            connection.Producer().publish(queue, routing_key=queue)
+        queues = [own.app.amqp.queues[queue] for queue in "ba"]
+        with connection.Consumer(queues, callbacks=[lambda body, _: taken.append(body)], no_ack=True):
+            for _ in order:
+                connection.drain_events(timeout=TIMEOUT)
+    assert "".join(taken) == order
+
+
+def test_a_prefixed_worker_runs_what_the_last_release_has_sent_and_nothing_else(raftdeck_node, cleanup):
+    client = raftdeck_node.client
+    unnamed = other_app(raftdeck_node.url)
+    foreign, old = (unnamed.send_task("celery_app.add", (n, n)) for n in (1, 2))
+    unnamed.backend.store_result("stored", 7, "SUCCESS")
+    message = messages.decode(client.get(job_of(client, old).id).payload)
+    del message["properties"][messages.SENT]
+    client.suspend(job_of(client, old).id)
+    client.submit("celery_app.add", messages.encode(message), queue="celery", allow_unknown_handler=True)
+    own = cleanup.enter_context(Application(raftdeck_node.url, broker_transport_options={"global_keyprefix": "shop:"}))
+    own.start()
+    assert [own.app.AsyncResult(task_id).get(TIMEOUT) for task_id in ("stored", old.id)] == [7, 4]
+    assert foreign.id not in own.runs()
+
+
+@pytest.mark.parametrize(
+    ("path", "rights"),
+    [("/shop", ["--queue", "shop.celery", "--key-prefix", "celery/apps/shop/"]), ("", ["--queue", "celery"])],
+)
+def test_a_limited_user_runs_a_worker_that_reports_no_secret(own_cluster, cleanup, caplog, path, rights):
+    secure = own_cluster.up("--nodes", "1", "--tls")
+    secure.run("user", "add", "shop", "--role", "worker", "--role", "submitter", *rights)
+    token, ca = secure.run("token", "create", "shop").strip(), secure.credentials()["ca"]
+    options = {"token": token, f"foreign{path}": {"password": "marked"}}
+    own = Application(f"raftdeck://{secure.addresses()}{path}?ca={ca}", broker_transport_options=options)
+    cleanup.enter_context(own).start()
+    assert chord([own.task("add", 1, 1), own.task("add", 2, 2)], own.task("total")).delay().get(TIMEOUT) == 6
+    reported = str(own.app.control.inspect(["w0@test"], timeout=TIMEOUT).stats()["w0@test"])
+    assert token not in reported and "marked" not in reported
+    assert f"ignores the transport option foreign{path}" in caplog.text
+    with Client(secure.addresses(), ca=ca, token=token) as client, pytest.raises(Refused):
+        Keys(client).call(keys_pb2.RangeRequest(key=b"celery/queues/celery2/tasks/a"))
+
+
+def test_urls_and_broadcasts_are_read_or_refused_whatever_they_hold():
+    words = ["n1:7101", "[::1]:1", ",", "/", "?", "&", "=", "lease", "5", "0", "%2F", "ü", "{a}", "@", "x" * 50]
+    for seed in range(1000):
+        draw = random.Random(seed)
+        try:
+            name = Settings.parse(["raftdeck://n1:1" + "".join(draw.choices(words, k=draw.randrange(6)))], {}).name
+            assert messages.queue_name(name, "q") == f"{name}.q".removeprefix("" if name else "."), seed
+        except ValueError as error:
+            assert str(error).startswith("expected"), seed
+        bodies = [draw.randbytes(draw.randrange(20)) for _ in range(draw.randint(1, 4))]
+        encoded = [messages.encode({"body": body, "properties": {"delivery_info": {}}}) for body in bodies]
+        (value,) = broadcasts._packed(encoded)
+        assert [message["body"] for message in broadcasts._unpacked(value)] == bodies, seed
+        assert len(broadcasts._unpacked(value[: draw.randrange(len(value))])) <= len(bodies), seed
