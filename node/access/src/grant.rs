@@ -27,6 +27,12 @@ impl Grant {
         self.roles.last().copied().unwrap_or(Role::Viewer)
     }
 
+    /// The prefixes of the keys that a limited user may use. If it names none, each of its queues has a folder for Celery.
+    pub fn usable_prefixes(&self) -> BTreeSet<String> {
+        let of_queues = self.queues.iter().map(|queue| format!("celery/queues/{queue}/"));
+        if self.key_prefixes.is_empty() { of_queues.collect() } else { self.key_prefixes.clone() }
+    }
+
     pub fn is_limited(&self) -> bool {
         !self.queues.is_empty() || !self.key_prefixes.is_empty()
     }

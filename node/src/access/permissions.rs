@@ -140,8 +140,7 @@ pub(super) fn respects_prefixes(path: &str) -> bool {
 
 /// Returns whether the queues and prefixes of a user leave it a call that its roles allow.
 pub(super) fn is_within(grant: &Grant, path: &str) -> bool {
-    let has_prefixes = !grant.key_prefixes.is_empty();
-    if !grant.is_limited() || respects_queues(path) || (has_prefixes && respects_prefixes(path)) {
+    if !grant.is_limited() || respects_queues(path) || respects_prefixes(path) {
         return true;
     }
     // These calls concern all queues. Those that show keys leave out what the reader may not see.

@@ -52,7 +52,7 @@ impl Principal {
     /// The keys that it is limited to, in their order, if it is.
     pub(crate) fn key_spans(&self) -> Option<Vec<Span>> {
         let grant = self.grant().filter(|grant| grant.is_limited())?;
-        Some(grant.key_prefixes.iter().cloned().map(Span::prefix).collect())
+        Some(grant.usable_prefixes().into_iter().map(Span::prefix).collect())
     }
 
     /// Limits the sender of an operation on keys to the prefixes of this principal.

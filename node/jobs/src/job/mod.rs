@@ -215,9 +215,8 @@ impl Job {
                 _ => {}
             }
         }
-        // Snoozes may have pushed the ends out of the history. The error of the last attempt stays.
-        let is_last_lost = self.end.error.as_ref().is_some_and(|error| error.starts_with(transition::LEASE_EXPIRED));
-        if is_last_lost { self.attempt.saturating_sub(1) } else { lost }
+        // Snoozes may have pushed the ends out of the history. If no worker has reported one, they count as lost.
+        if self.end.settled.is_none() { self.attempt.saturating_sub(1) } else { lost }
     }
 
     /// What the job waits for.

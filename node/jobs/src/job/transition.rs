@@ -16,9 +16,6 @@ use super::{
 };
 use crate::limits::{HISTORY_MAX, NOTE_BYTES_MAX};
 
-/// The error of an attempt whose worker fell silent begins with this.
-pub(super) const LEASE_EXPIRED: &str = "lease expired";
-
 impl Job {
     /// submit -> scheduled | available | blocked | suspended
     pub(crate) fn submit(id: JobId, new: &NewJob, mut options: JobOptions, at: At) -> Self {
@@ -292,7 +289,7 @@ impl Job {
                 (HistoryKind::TimedOut, format!("timed out: attempt {} took over {limit_ms} ms", self.attempt))
             }
             Some(_) | None => {
-                (HistoryKind::LeaseExpired, format!("{LEASE_EXPIRED}: worker {} fell silent", lease.worker))
+                (HistoryKind::LeaseExpired, format!("lease expired: worker {} fell silent", lease.worker))
             }
         };
         self.note(at, what, &error);
