@@ -372,7 +372,7 @@ class Submitted(_message.Message):
     def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class ClaimRequest(_message.Message):
-    __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session")
+    __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session", "round_robin")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
@@ -380,6 +380,7 @@ class ClaimRequest(_message.Message):
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    ROUND_ROBIN_FIELD_NUMBER: _ClassVar[int]
     worker: str
     queues: _containers.RepeatedScalarFieldContainer[str]
     handlers: _containers.RepeatedScalarFieldContainer[str]
@@ -387,7 +388,8 @@ class ClaimRequest(_message.Message):
     lease_ms: int
     wait_ms: int
     session: SessionCall
-    def __init__(self, worker: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., handlers: _Optional[_Iterable[str]] = ..., max_jobs: _Optional[int] = ..., lease_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    round_robin: bool
+    def __init__(self, worker: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., handlers: _Optional[_Iterable[str]] = ..., max_jobs: _Optional[int] = ..., lease_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., round_robin: _Optional[bool] = ...) -> None: ...
 
 class ClaimReply(_message.Message):
     __slots__ = ("jobs", "index")
@@ -412,7 +414,7 @@ class AwaitJobsReply(_message.Message):
     def __init__(self, available: _Optional[bool] = ...) -> None: ...
 
 class ClaimedJob(_message.Message):
-    __slots__ = ("id", "token", "attempt", "max_attempts", "deadline_ms", "timeout_ms", "queue", "handler", "payload", "lease_ms", "steps", "needs", "backoff_ms", "schedule", "scheduled_at_ms", "parents")
+    __slots__ = ("id", "token", "attempt", "max_attempts", "deadline_ms", "timeout_ms", "queue", "handler", "payload", "lease_ms", "steps", "needs", "backoff_ms", "schedule", "scheduled_at_ms", "parents", "lost_attempts")
     ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -429,6 +431,7 @@ class ClaimedJob(_message.Message):
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     PARENTS_FIELD_NUMBER: _ClassVar[int]
+    LOST_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     id: int
     token: int
     attempt: int
@@ -445,7 +448,8 @@ class ClaimedJob(_message.Message):
     schedule: str
     scheduled_at_ms: int
     parents: _containers.RepeatedCompositeFieldContainer[ParentJob]
-    def __init__(self, id: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload: _Optional[bytes] = ..., lease_ms: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., needs: _Optional[_Iterable[str]] = ..., backoff_ms: _Optional[int] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., parents: _Optional[_Iterable[_Union[ParentJob, _Mapping]]] = ...) -> None: ...
+    lost_attempts: int
+    def __init__(self, id: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload: _Optional[bytes] = ..., lease_ms: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., needs: _Optional[_Iterable[str]] = ..., backoff_ms: _Optional[int] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., parents: _Optional[_Iterable[_Union[ParentJob, _Mapping]]] = ..., lost_attempts: _Optional[int] = ...) -> None: ...
 
 class ParentJob(_message.Message):
     __slots__ = ("id", "state", "result")
