@@ -36,7 +36,7 @@ struct CallNumber {
 
 pub(crate) fn decode<T: Message + Default>(mut encoded: Bytes) -> Result<T, Status> {
     if let Some(shape) = SCHEMA.request::<T>() {
-        let extra_bytes = if shape.name == "MessageBatch" { PEER_FACTOR * encoded.len() } else { 0 };
+        let extra_bytes = if shape.name == "PeerFrame" { PEER_FACTOR * encoded.len() } else { 0 };
         match check(shape, &encoded, DECODED_BYTES_MAX + extra_bytes) {
             Err(_) if matches!(&*shape.name, "CallFrame" | "ForwardFrame") => {
                 encoded = without_large_calls(shape, &encoded)?.into();

@@ -33,7 +33,9 @@ fn long_lists_are_refused_at_any_depth_and_for_every_port() {
     let txn = etcd::TxnRequest { compare: vec![etcd::Compare::default()], ..Default::default() };
     assert_eq!(refusal(&txn, 200_000), "etcdserver: too many operations in txn request");
     let batch = MessageBatch { messages: vec![RaftMessage::default()], ..Default::default() };
-    assert!(refusal(&batch, 200_000).starts_with("the lists of the request take"));
+    let of_peer = PeerFrame { frame: Some(peer_frame::Frame::Batch(batch)) };
+    let peer_limit = (32 << 20) + 16 * 200_000 * of_peer.encoded_len();
+    assert!(refusal(&of_peer, 200_000).ends_with(&format!("the limit is {peer_limit}")));
     assert_eq!(refusal(&frame(&[0]), 2000), "frame is 2000 calls, the limit is 1024");
 }
 

@@ -52,7 +52,8 @@ async fn an_application_has_all_of_its_roles_and_only_its_keys() {
         keys.revoke(foreign).await.unwrap_err();
         keys.put_if(None, put("shop/b", foreign)).await.unwrap_err();
         keys.put_if(Some(("bank/a".into(), 0)), put("shop/b", 0)).await.unwrap_err();
-        let mut watch = keys.watch(KeyRange::prefix("").watch(1)).await.unwrap();
+        let beyond = pb::WatchCreateRequest { range_end: "z".into(), ..KeyRange::prefix("shop/").watch(1) };
+        let mut watch = keys.watch(beyond).await.unwrap();
         assert!(watch.message().await.unwrap().unwrap().canceled);
     }
     assert_eq!(cluster.run("audit --all --user shop").matches("(prefix=shop/): 1 deleted").count(), 2);
