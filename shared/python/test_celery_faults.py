@@ -104,13 +104,22 @@ def test_a_reserved_task_does_not_start_without_its_lease(node, application, poo
     reserved = own.task("add", 1, 1).delay()
     worker = own.start("--pool", pool)
     until(lambda: own.runs() and job_of(node.client, reserved).state == wire.JOB_STATE_RUNNING)
+    queue = job_of(node.client, reserved).queue
+    node.client.pause(queue)  # A claim of the worker may still wait.
     os.killpg(worker.pid, signal.SIGSTOP)
     until(lambda: job_of(node.client, reserved).state == wire.JOB_STATE_AVAILABLE)
     node.client.suspend(job_of(node.client, reserved).id)
+    node.client.resume(queue)
     own.release()
     os.killpg(worker.pid, signal.SIGCONT)
     assert own.task("add", 2, 2).delay().get(TIMEOUT) == 4
     assert reserved.id not in own.runs()
+
+
+def test_a_task_that_exits_its_thread_is_a_failed_job(node, application):
+    own = application(task_acks_late=False)
+    own.start("--pool", "threads")
+    assert "WorkerLostError" in node.client.wait(job_of(node.client, own.task("exits").delay()).id, TIMEOUT).error
 
 
 def test_chains_pass_a_full_queue_and_a_second_run_sends_nothing_twice(node, application):
@@ -192,6 +201,7 @@ def test_a_prefixed_worker_runs_what_the_last_release_has_sent_and_nothing_else(
     own = cleanup.enter_context(Application(raftdeck_node.url, broker_transport_options={"global_keyprefix": "shop:"}))
     own.start()
     assert [own.app.AsyncResult(task_id).get(TIMEOUT) for task_id in ("stored", old.id)] == [7, 4]
+    assert old.get(TIMEOUT) == 4  # in the folder that its sender reads
     assert foreign.id not in own.runs()
 
 

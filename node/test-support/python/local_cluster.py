@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 if sys.version_info >= (3, 11):
-    import tomllib
     from typing import Self
+
+    import tomllib
 else:
     import tomli as tomllib
     from typing_extensions import Self

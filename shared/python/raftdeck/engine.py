@@ -25,7 +25,7 @@ from . import jobs_pb2 as wire
 from .client import Client
 from .errors import Error, Refused
 from .keeper import IfStuck, Keeper
-from .leases import DONE, LEASES_MAX, RELEASED, End, Lease, Outcome, Phase, logged, logger
+from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome, Phase, logged, logger
 from .steps import time_left
 
 # All times are in seconds.
@@ -140,7 +140,7 @@ class Engine:
         """Only the first outcome of a lease counts."""
         with self._lock:
             if lease.phase < Phase.ENDED:
-                self._advance([lease], Phase.COMPLETED if outcome == DONE else Phase.ENDED)
+                self._advance([lease], lease.phase_after(outcome))
                 lease.on_stop = None
                 self._wake_recorder(lease.group)
                 self._outcomes[lease.group][lease] = outcome
@@ -321,10 +321,9 @@ class Engine:
                         self._held.difference_update(batch)
                         self._advance(batch, Phase.GONE)
                         changed.notify_all()
-                for lease in started:
-                    if lease.phase == Phase.STARTED_ONCE:
-                        leases.record_start(self._client, lease)
-                    with self._lock:
+                leases.record_starts(self._client, started)
+                with self._lock:
+                    for lease in started:
                         starts.pop(lease, None)
 
     def _renew_forever(self, group: int) -> None:

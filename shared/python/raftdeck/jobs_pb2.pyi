@@ -86,10 +86,12 @@ class BulkReply(_message.Message):
     def __init__(self, finished: _Optional[bool] = ..., done: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Mapping[int, str]] = ..., dependents: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ..., started_at_ms: _Optional[int] = ...) -> None: ...
 
 class CallFrame(_message.Message):
-    __slots__ = ("calls",)
+    __slots__ = ("calls", "refused")
     CALLS_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
     calls: _containers.RepeatedCompositeFieldContainer[Call]
-    def __init__(self, calls: _Optional[_Iterable[_Union[Call, _Mapping]]] = ...) -> None: ...
+    refused: _containers.RepeatedCompositeFieldContainer[Answer]
+    def __init__(self, calls: _Optional[_Iterable[_Union[Call, _Mapping]]] = ..., refused: _Optional[_Iterable[_Union[Answer, _Mapping]]] = ...) -> None: ...
 
 class AnswerFrame(_message.Message):
     __slots__ = ("answers",)
@@ -220,12 +222,14 @@ class CallFailure(_message.Message):
     def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., leader: _Optional[str] = ..., members: _Optional[str] = ..., session: _Optional[str] = ..., group: _Optional[str] = ..., groups: _Optional[str] = ..., epoch: _Optional[str] = ..., invalid: _Optional[str] = ...) -> None: ...
 
 class KeysRequest(_message.Message):
-    __slots__ = ("operation", "session")
+    __slots__ = ("operation", "session", "audit")
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    AUDIT_FIELD_NUMBER: _ClassVar[int]
     operation: bytes
     session: SessionCall
-    def __init__(self, operation: _Optional[bytes] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    audit: bytes
+    def __init__(self, operation: _Optional[bytes] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., audit: _Optional[bytes] = ...) -> None: ...
 
 class KeysReply(_message.Message):
     __slots__ = ("reply", "applied")

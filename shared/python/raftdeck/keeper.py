@@ -165,9 +165,9 @@ def _stand_by(client: Client, journal: Journal, worker: int, length: float, if_s
 def _stand_in(client: Client, held: list[Lease], length: float) -> None:
     leases.renew(client, held, length, length / 2)
     with suppress(Error):
+        leases.record_starts(client, held, length / 4)
         for lease in held:
             if lease.phase == Phase.STARTED_ONCE:
-                leases.record_start(client, lease, length / 4)
                 lease.phase = Phase.STARTED
 
 

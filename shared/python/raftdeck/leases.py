@@ -5,6 +5,7 @@ import math
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
@@ -26,6 +27,7 @@ ERROR_BYTES_MAX = 4096
 
 # The step by which a job that may run only once has started. Its value is the attempt.
 STARTED_STEP = "started"
+STARTS_AT_A_TIME = 32
 
 logger = logging.getLogger("raftdeck")
 
@@ -37,6 +39,8 @@ class Phase(IntEnum):
     STARTED = auto()
     STARTED_ONCE = auto()  # It must not start again.
     ENDED = auto()
+    ENDED_ONCE = auto()
+    RETURNED = auto()  # It is given back without a start.
     COMPLETED = auto()  # It has ended, and has no result.
     GONE = auto()
 
@@ -80,6 +84,13 @@ class Lease:
 
     def may_start(self) -> bool:
         return self.phase < Phase.ENDED and not self.stop_reason and time.monotonic() < self.valid_until
+
+    def phase_after(self, outcome: Outcome) -> Phase:
+        if outcome == DONE:
+            return Phase.COMPLETED
+        if outcome.end == End.RELEASE and self.phase == Phase.RESERVED:
+            return Phase.RETURNED
+        return Phase.ENDED_ONCE if self.phase == Phase.STARTED_ONCE else Phase.ENDED
 
     def stop(self, reason: str) -> None:
         self.stop_reason = self.stop_reason or reason
@@ -126,20 +137,28 @@ def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIME
             yield batch
 
 
-def record_start(client: Caller, lease: Lease, timeout: float = TIMEOUT) -> None:
-    step = wire.Step(name=STARTED_STEP, value=b"%d" % lease.job.attempt)
-    with suppress(Refused):  # The lease has ended.
-        client.call(wire.ReportRequest(lease=lease.ref, progress=wire.Progress(steps=[step])), timeout)
+def record_starts(client: Caller, leases: Iterable[Lease], timeout: float = TIMEOUT) -> None:
+    """For the jobs that may run only once. Each needs a request, so they go side by side and share commits."""
+
+    def record(lease: Lease) -> None:
+        step = wire.Step(name=STARTED_STEP, value=b"%d" % lease.job.attempt)
+        with suppress(Refused):  # The lease has ended.
+            client.call(wire.ReportRequest(lease=lease.ref, progress=wire.Progress(steps=[step])), timeout)
+
+    started = [lease for lease in leases if lease.phase in (Phase.STARTED_ONCE, Phase.ENDED_ONCE)]
+    if len(started) == 1:
+        record(started[0])
+    elif started:
+        with ThreadPoolExecutor(STARTS_AT_A_TIME, "raftdeck") as threads:
+            list(threads.map(record, started))
 
 
 def abandon(client: Caller, leases: list[Lease], timeout: float) -> None:
     """Settles the jobs of a worker that has ended. Only those that it was running lose an attempt."""
-    known = {Phase.RESERVED: RELEASED, Phase.COMPLETED: DONE}
+    known = {Phase.RESERVED: RELEASED, Phase.RETURNED: RELEASED, Phase.COMPLETED: DONE}
     with logged("give jobs back"):
         list(settle(client, {lease: known[lease.phase] for lease in leases if lease.phase in known}, timeout))
-        for lease in leases:
-            if lease.phase == Phase.STARTED_ONCE:
-                record_start(client, lease, timeout)
+        record_starts(client, leases, timeout)
     # They expire instead of failing, so that the next worker knows them as suspects.
     renew(client, [lease for lease in leases if lease.phase not in known], LEASE_MIN, timeout)
 

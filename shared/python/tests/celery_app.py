@@ -117,3 +117,8 @@ def sends_and_requeues(self):
     if not self.request.delivery_info["redelivered"]:
         raise Reject("again", requeue=True)
     return sent.id
+
+
+@app.task
+def exits():
+    raise SystemExit(3)

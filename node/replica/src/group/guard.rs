@@ -63,7 +63,7 @@ impl Guard {
     }
 
     fn beyond_celery_quota(&self, replica: &Replica, op: &Op) -> Option<String> {
-        let Op::Keys(op) = op else { return None };
+        let Op::Keys(op) = op.bare() else { return None };
         if !op.adds_to_celery() {
             return None;
         }

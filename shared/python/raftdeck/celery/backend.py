@@ -97,6 +97,11 @@ class Backend(KeyValueStoreBackend):
     def _full(self, key: bytes | str) -> bytes:
         return self._store.key(key if isinstance(key, str) else key.decode())
 
+    def _key_for_sender(self, key: bytes, request: Any) -> bytes:
+        """Returns the key that the sender of a task's workflow uses."""
+        receipt = messages.receipt(request) or messages.receipt(context.running_request())
+        return self._old_folder + key if self._old_folder and messages.BEGUN_BY_0_3 in receipt else self._full(key)
+
     def _read(self, wanted: list[bytes]) -> list[bytes | None]:
         if len(wanted) == 1:
             return [self._store.read(wanted[0])]
@@ -115,19 +120,19 @@ class Backend(KeyValueStoreBackend):
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any
     ) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        key = self._key_for_sender(self.get_key_for_task(task_id), request)
         try:
-            self._store_meta(task_id, meta, FINAL if state == states.SUCCESS else OPEN)
+            self._store_meta(key, task_id, meta, FINAL if state == states.SUCCESS else OPEN)
         except EncodeError as error:
             if state == states.SUCCESS:
                 raise  # Celery records this as the failure of the task.
             logger.error("cannot store the state %s of the task %s: %s", state, task_id, error)
             if state in states.PROPAGATE_STATES:
                 with suppress(EncodeError):
-                    self._store_meta(task_id, {"status": state, "result": self._brief(result)}, NOTICE)
+                    self._store_meta(key, task_id, {"status": state, "result": self._brief(result)}, NOTICE)
         return result
 
-    def _store_meta(self, task_id: str, meta: dict[str, Any], mark: bytes) -> None:
-        key = self._full(self.get_key_for_task(task_id))
+    def _store_meta(self, key: bytes, task_id: str, meta: dict[str, Any], mark: bytes) -> None:
         value = _stored(self.encode({**meta, "task_id": str(task_id)}), mark)
         is_final = pb.Compare(key=key, target=pb.Compare.VALUE, result=pb.Compare.GREATER, value=FINAL)
 
@@ -225,9 +230,10 @@ class Backend(KeyValueStoreBackend):
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group):
             return
-        chord = self._chord(request.group)
+        chord = self._chord(request.group, request)
         part = [getattr(request, "group_index", None), request.id, state, self.encode_result(result, state)]
-        has_begun = "max_attempts" in messages.receipt(request)
+        receipt = messages.receipt(request)
+        has_begun = bool(receipt) and messages.BEGUN_BY_0_3 not in receipt
         try:
             value = _stored(self.encode(part))
             # A failed part that is retried in time saves its chord. The request then has the value twice.
@@ -251,7 +257,7 @@ class Backend(KeyValueStoreBackend):
                 self._finish_chord(request.chord, parts, shape)
             chord.end()
 
-    def _chord(self, group_id: str) -> Chord:
+    def _chord(self, group_id: str, request: Any = None) -> Chord:
         expires = self.app.conf.get("result_chord_expires")
         expires = expires and self.prepare_expires(expires)
         key = self.get_key_for_chord(group_id)
@@ -259,7 +265,7 @@ class Backend(KeyValueStoreBackend):
             with suppress(Refused):
                 if self._store.read(self._old_folder + key + b"/size"):
                     return Chord(self._store, self._old_folder + key, expires)
-        return Chord(self._store, self._full(key), expires)
+        return Chord(self._store, self._key_for_sender(key, request), expires)
 
     def _finish_chord(self, body: Any, parts: list[list[Any]], shape: bytes | None) -> None:
         parts.sort(key=lambda part: math.inf if part[0] is None else part[0])

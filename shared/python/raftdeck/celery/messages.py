@@ -33,6 +33,7 @@ CLIENT_REPEATS_WITHIN = 600
 # Properties of a message. The second replaces the first on delivery, so that publishing it again makes a new job.
 SENT = "raftdeck_sent"
 RECEIVED = "raftdeck"
+BEGUN_BY_0_3 = "0.3"  # in both: a sender of that release has begun the workflow, and may wait for its results
 
 # An attempt fails only if its worker ends, so the next one need not wait long.
 RETRY_DELAY_MS = 100
@@ -72,6 +73,8 @@ def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
     properties[RECEIVED] = {"job": job.id}
     if isinstance(sent, dict) and isinstance(sent.get("max_attempts"), int):  # Release 0.3.0 has not sent it.
         properties[RECEIVED]["max_attempts"] = sent["max_attempts"]
+    if not isinstance(sent, dict) or sent.get(BEGUN_BY_0_3):
+        properties[RECEIVED][BEGUN_BY_0_3] = True
     properties["delivery_info"]["redelivered"] = job.attempt > 1
     return message
 
@@ -88,6 +91,8 @@ def new_job(queue: str, message: Message, settings: Settings) -> wire.NewJob:
     # When kombu repeats a message, it passes the same properties.
     if SENT not in properties:
         properties[SENT] = {"nonce": _nonce(task_id, headers), "max_attempts": max_attempts}
+        if BEGUN_BY_0_3 in receipt(context.running_request()):
+            properties[SENT][BEGUN_BY_0_3] = True
     is_of_task = context.role() == context.Role.TASK
     period = settings.deduplicate if is_of_task else min(settings.deduplicate, CLIENT_REPEATS_WITHIN)
     # A task that has expired still goes to a worker, which marks it as revoked.

@@ -87,7 +87,8 @@ class Channel(virtual.Channel):
 
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Cancels the tasks that wait."""
-        return self._transport.cluster.cancel_all(f'state:{",".join(WAITING)} queue:"{self._name(queue)}"').done
+        cancelled = self._transport.cluster.cancel_all(f'state:{",".join(WAITING)} queue:"{self._name(queue)}"').done
+        return cancelled + self._transport.publisher.delete_parked(self._name(queue))
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
         subscriptions = self._transport.subscriptions.pop(queue, {})
