@@ -187,7 +187,7 @@ impl Gateway {
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
         let (is_large, own) = (body.len() > INLINE_BYTES_MAX, method.clone());
         // A transaction has three lists.
-        let items_max = GATEWAY_ITEMS_MAX.max(3 * self.store.context.cluster.keys.txn_operations_max as usize);
+        let items_max = GATEWAY_ITEMS_MAX.max(3 * self.store.context.cluster.keys.txn_operations_max);
         let read = move || read(&own, &body, items_max);
         let mut call = Request::new(stream::iter(if is_large {
             spawn_blocking(read).await.map_err(|_| stopped())?
