@@ -39,13 +39,13 @@ async fn a_share_limits_the_keys_of_group_1() {
     let cluster = Cluster::with_options("--tls --nodes 1 --groups 3");
     let [shop, mail] = ["shop", "mail"].map(|name| add_user(&cluster, name, "operator", &[]));
     let put = async |token: &str, number: u8| {
-        let request = PutRequest { key: vec![number; 200].into(), ..PutRequest::default() };
+        let request = PutRequest { key: vec![number; 500].into(), ..PutRequest::default() };
         KvClient::new(connect(&cluster, token)).put(request).await
     };
     for number in 1..30 {
         put(&shop, number).await.unwrap();
     }
-    cluster.run("share set shop --memory 5kB");
+    cluster.run("share set shop --memory 10kB");
     let refusal = put(&shop, 30).await.unwrap_err();
     assert_eq!(refusal.code(), Code::ResourceExhausted);
     assert!(refusal.message().contains("user shop may add no keys"), "{refusal}");

@@ -32,7 +32,8 @@ pub(crate) struct SharesService(pub(crate) Forwarder);
 #[tonic::async_trait]
 impl Shares for SharesService {
     async fn list_shares(&self, request: Request<wire::ListSharesRequest>) -> Answer<wire::ListSharesReply> {
-        let group = self.group_of(&request, GroupSet::all)?;
+        // A client learns from this refusal that there are several groups, also if only one of them has queues.
+        let group = self.group_of(&request, GroupSet::all_with_first)?;
         let id = group.id().0;
         call::until_readable(&group.context, 0).await?;
         let users =
