@@ -22,6 +22,7 @@ pub(crate) struct Data(#[schemars(with = "serde_json::Value")] Box<RawValue>);
 
 /// A text for people. What is not valid Unicode, such as half an emoji, is replaced.
 #[derive(JsonSchema)]
+#[schemars(inline)]
 pub(crate) struct Message(pub(crate) String);
 
 impl<'de> Deserialize<'de> for Message {
