@@ -70,7 +70,8 @@ impl Tail {
     /// The last line that is not blank, without control characters.
     pub(super) fn last_line(&self) -> Option<String> {
         let kept: Vec<u8> = self.kept.iter().copied().collect();
-        let text = String::from_utf8_lossy(&kept);
+        let uncoloured = raftdeck_shared::plain::without_colours(&kept);
+        let text = String::from_utf8_lossy(&uncoloured);
         let line = text.lines().rev().find(|line| !line.trim().is_empty())?;
         Some(line.trim().chars().filter(|c| !c.is_control()).collect())
     }
