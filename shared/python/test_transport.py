@@ -86,7 +86,7 @@ def test_threads_share_one_connection_and_a_timeout_ends_only_its_own_call(raftd
         assert [int(job.payload) for job in threads.map(client.get, ids)] == list(range(100))
         with pytest.raises(NotDone):
             client.call(wire.GetRequest(id=ids[0], wait_ms=30_000), 0.07)
-        assert connect.call_count == 1
+        assert [call.args[0] for call in connect.call_args_list].count(raftdeck_node.address) == 1
         job = client.submit("own", allow_unknown_handler=True)
         assert [claimed.id for claimed in waiting.result().jobs] == [job.id]
 

@@ -127,7 +127,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
             BackupSource::None => {
                 json.push(json!({ "group": id, "left_out": true, "node": null, "index": null }));
                 let what = if id == 1 { "users and keys" } else { "jobs" };
-                lines += &format!("\n{group} had no sound replica to copy and is left out: its {what} are missing");
+                lines += &format!("\n{group} had no healthy replica to copy and is left out: its {what} are missing");
             }
         }
     }

@@ -229,7 +229,7 @@ impl Answers for Scripted {
 
     async fn get(&self, wire::GetRequest { id, .. }: wire::GetRequest) -> Result<wire::GetReply, Status> {
         if id > 1000 {
-            return Err(Status::not_found("no such job"));
+            return Err(Status::not_found(format!("there is no job {id}")));
         }
         let leaderless = std::mem::replace(&mut self.script.lock().unwrap().leaderless, 0);
         if leaderless > 0 {

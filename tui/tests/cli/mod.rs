@@ -334,7 +334,7 @@ async fn jobs_are_listed_shown_and_cancelled() {
     assert_eq!(none, ok("ID  STATE  QUEUE  HANDLER  ATTEMPT  SUBMITTED  RAN  DUE (UTC)  ERROR"));
     let (code, stdout, _) = call_at(&fake, &["job", "17"]).await;
     assert!(code == 0 && stdout.starts_with("job 17 completed: "), "{stdout}");
-    assert_eq!(call_at(&fake, &["job", "1001"]).await, error(1, "job 1001: no such job"));
+    assert_eq!(call_at(&fake, &["job", "1001"]).await, error(1, "there is no job 1001"));
     assert_eq!(call_at(&fake, &["cancel", "17", "--json"]).await, ok(r#"{"id":17,"state":"cancelled","index":60}"#));
 }
 

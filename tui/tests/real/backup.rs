@@ -31,7 +31,9 @@ fn later(payload: &str) -> NewJob {
 }
 
 async fn job(cluster: &Cluster, id: u64) -> Job {
-    cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap()
+    let job = cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap();
+    // The reason is not stored: it follows from the workers of the cluster.
+    Job { wait_reason: Default::default(), ..job }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -87,7 +87,8 @@ impl Player {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rust_library_has_the_common_behaviours() {
     for groups in [1, 4] {
-        let cluster = Cluster::start(3, &format!("[groups]\ncount = {groups}\n"));
+        // The jobs have one attempt, which the short leases of other tests would lose to a stall of the machine.
+        let cluster = Cluster::start(3, &format!("[executor]\nlease_ms = 30000\n[groups]\ncount = {groups}\n"));
         let mut player = Player { client: cluster.client(None), ids: BTreeMap::new(), as_of: String::new() };
         let table = include_str!("../../../shared/tests/behaviours.txt");
         for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

@@ -86,7 +86,7 @@ fn what_changes_while_its_question_is_open_is_left_alone() {
     confirm(&terminal, "schedule s: removed");
 
     cluster.run("user set ann --role viewer");
-    ask(&terminal, "user remove ann", "role viewer; queues: all; 0 tokens");
+    ask(&terminal, "user remove ann", "role viewer; queues: all; keys: all; 0 tokens");
     let token = cluster.call(&["token", "create", "ann", "--json"]).json();
     confirm(&terminal, "user ann changed after");
     ask(&terminal, &format!("token revoke ann {}", token["id"].as_str().unwrap()), "it is valid until");

@@ -93,7 +93,18 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     let clients = Role::ALL.map(|role| (role, client(&cluster, role)));
     let authorities = cluster.path("certs").join(AUTHORITIES);
     let anonymous = Credentials::anonymous(&authorities).unwrap();
-    let limited = Credentials::with_token(&authorities, &add_user(&cluster, "limited", "admin", &["mail"])).unwrap();
+    let token = add_user(&cluster, "limited", "admin", &["mail"]);
+    let limited = Credentials::with_token(&authorities, &token).unwrap();
+    // The calls on keys are open to this user only for the folder of its queue.
+    cluster.run("keys put other v");
+    for (line, code) in [
+        ("keys put celery/queues/mail/k v", 0),
+        ("keys put other w", 1),
+        ("keys get other", 1),
+        ("keys delete other", 1),
+    ] {
+        assert_eq!(super::users::call(&cluster, &token, line).code, code, "{line}");
+    }
     let mut calls = 0;
     for file in FileDescriptorSet::decode(&**wire::DESCRIPTORS).unwrap().file {
         for service in &file.service {
@@ -114,7 +125,7 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 let cells: Vec<&str> = row.split('|').skip(2).map(str::trim).collect();
                 let path = format!("/{}.{service}/{method}", file.package());
                 assert_eq!(call(&anonymous, &api, &path).await, Code::Unauthenticated, "{path}");
-                if cells[Role::ALL.len()].is_empty() {
+                if cells[Role::ALL.len()..].iter().all(|cell| cell.is_empty()) {
                     assert_eq!(call(&limited, &api, &path).await, Code::PermissionDenied, "{path}");
                 }
                 // Some calls take until their time limit, so the roles call together.

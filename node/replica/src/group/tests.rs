@@ -409,7 +409,8 @@ fn a_follower_that_answers_and_never_stores_its_snapshot_costs_a_bounded_log_and
     for _ in 0..1_000 {
         group.tick();
         assert!(group.log(group.leader).bytes() < 3 * 500 + 5_000);
-        assert_eq!(group.nodes.up[group.leader].memory_use().bytes, 0);
+        let leader = &group.nodes.up[group.leader];
+        assert_eq!(leader.memory_use().bytes, leader.machine().overhead_bytes(), "only the sessions count");
     }
 }
 

@@ -21,7 +21,8 @@ const EXAMPLES: &str = "submit echo; job 1 --output; cancel 1; retry 1; terminat
     cut n1; link n1 n2 --loss 1%; disk n1 --full; freeze n1; clock n1 --offset 1s; timeout n1; backup f; record f; scenario f; \
     schedule add s echo --cron x; schedule history s; schedule pause s; schedule resume s; schedule remove s; \
     schedule backfill s --from 0; cert client c --role viewer; user set u --role viewer; user disable u; user remove u; \
-    token create u; token revoke u 1; keys get k; keys put k v; keys delete k; keys revoke 1f; keys watch k; heal n1";
+    token create u; token revoke u 1; keys get k; keys put k v; keys delete k; keys revoke 1f; keys watch k; heal n1; \
+    share set u --jobs 1; share remove u; share free u";
 
 #[test]
 fn every_verb_runs_or_says_why_not() {
