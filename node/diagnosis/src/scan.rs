@@ -33,8 +33,8 @@ pub struct Scan {
     last_lane: LaneId,
     last_job: u64,
     troubled: BTreeSet<LaneId>,
-    /// The least depth of each throttled backlog since it became old.
-    least_depths: BTreeMap<LaneId, u64>,
+    /// Of each throttled backlog, since it became old.
+    trends: BTreeMap<LaneId, Trend>,
     stuck: Vec<JobId>,
     held: BTreeMap<Name, Held>,
 }
@@ -43,15 +43,39 @@ pub struct Scan {
 #[derive(Clone, Copy, Debug)]
 struct Held {
     since_ms: u64,
-    /// Their least number since they have waited for some time.
-    least: u64,
-    /// When that number last fell, or a job of the queue was seen running.
+    /// Since they have waited for some time.
+    trend: Trend,
+    /// When their least number last fell, or a job of the queue was seen running.
     moved_ms: u64,
 }
 
-/// The margin is for a backlog that only wavers.
-fn has_grown(waiting: u64, least: u64) -> bool {
-    waiting > least + least / 4
+/// How the depth of a backlog has developed.
+#[derive(Clone, Copy, Debug)]
+struct Trend {
+    least: u64,
+    peak: u64,
+    /// How often it has reached a new peak.
+    rises: u32,
+}
+
+impl Trend {
+    /// One burst on top of a backlog that drains is no growth.
+    const RISES_MIN: u32 = 3;
+
+    fn new(waiting: u64) -> Trend {
+        Trend { least: waiting, peak: waiting, rises: 0 }
+    }
+
+    /// Adds a sample, and returns whether the backlog grows.
+    fn add(&mut self, waiting: u64) -> bool {
+        self.least = self.least.min(waiting);
+        if waiting > self.peak {
+            self.peak = waiting;
+            self.rises += 1;
+        }
+        // The margin is for a backlog that only wavers.
+        self.rises >= Trend::RISES_MIN && waiting > self.least + self.least / 4
+    }
 }
 
 /// Adds a problem, unless it is known or there are enough with its cause.
@@ -81,7 +105,7 @@ impl Scan {
     fn backlogs(&mut self, inspection: Inspection<'_>) -> Vec<Problem> {
         let Inspection { jobs, now_ms, .. } = inspection;
         let is_old = |backlog: &Backlog<'_>| now_ms.saturating_sub(backlog.oldest_ms) >= IDLE_MS;
-        self.least_depths.retain(|lane, _| jobs.backlog(lane).as_ref().is_some_and(is_old));
+        self.trends.retain(|lane, _| jobs.backlog(lane).as_ref().is_some_and(is_old));
 
         let known = std::mem::take(&mut self.troubled);
         let mut old: Vec<Backlog<'_>> = known.iter().filter_map(|lane| jobs.backlog(lane)).filter(is_old).collect();
@@ -115,15 +139,18 @@ impl Scan {
         let before = std::mem::take(&mut self.held);
         let mut problems = Vec::new();
         for (queue, waiting) in jobs.held_by_keys().take(VISITED_MAX).filter(|(_, waiting)| *waiting >= HELD_JOBS_MIN) {
-            let mut held =
-                before.get(queue).copied().unwrap_or(Held { since_ms: now_ms, least: waiting, moved_ms: now_ms });
-            if waiting < held.least || jobs.queue_counts(queue).get(JobState::Running) > 0 {
+            let mut held = before.get(queue).copied().unwrap_or(Held {
+                since_ms: now_ms,
+                trend: Trend::new(waiting),
+                moved_ms: now_ms,
+            });
+            if waiting < held.trend.least || jobs.queue_counts(queue).get(JobState::Running) > 0 {
                 held.moved_ms = now_ms;
             }
-            if waiting < held.least || now_ms.saturating_sub(held.since_ms) < IDLE_MS {
-                held.least = waiting;
+            if now_ms.saturating_sub(held.since_ms) < IDLE_MS {
+                held.trend = Trend::new(waiting);
             }
-            let is_stuck = has_grown(waiting, held.least) || now_ms.saturating_sub(held.moved_ms) >= IDLE_MS;
+            let is_stuck = held.trend.add(waiting) || now_ms.saturating_sub(held.moved_ms) >= IDLE_MS;
             if let Some(problem) = queues::held_by_keys(waiting, held.since_ms, is_stuck, now_ms) {
                 report(&mut problems, about(queue, "", problem));
             }
@@ -141,11 +168,10 @@ impl Scan {
         let mut is_growing = false;
         if is_of_queue(&obstacle) {
             waiting = inspection.jobs.queue_counts(backlog.queue).get(JobState::Available);
-            if let Some(least) = self.least_depths.get_mut(&backlog.lane()) {
-                is_growing = has_grown(waiting, *least);
-                *least = waiting.min(*least);
-            } else if self.least_depths.len() < VISITED_MAX {
-                self.least_depths.insert(backlog.lane(), waiting);
+            if let Some(trend) = self.trends.get_mut(&backlog.lane()) {
+                is_growing = trend.add(waiting);
+            } else if self.trends.len() < VISITED_MAX {
+                self.trends.insert(backlog.lane(), Trend::new(waiting));
             }
         }
         let last_start_ms = last_start_ms(inspection, backlog.queue, backlog.handler());

@@ -141,8 +141,10 @@ fn a_limit_is_a_problem_when_its_backlog_grows() {
     group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
     group.complete(10);
     assert_eq!(group.after(20), []);
-    group.submit(vec![job(); 10]);
-    assert_eq!(kinds(&group.after(1)), [Kind::Throttled]);
+    for expected in [vec![], vec![], vec![Kind::Throttled]] {
+        group.submit(vec![job(); 10]);
+        assert_eq!(kinds(&group.after(1)), expected);
+    }
 }
 
 #[test]
@@ -263,8 +265,12 @@ fn a_backlog_behind_a_key_is_a_problem_when_it_grows() {
     group.claim();
     assert_eq!(group.after(1), []);
     assert_eq!(group.after(20), []);
+    for _ in 0..2 {
+        group.apply(with_key());
+        assert_eq!(group.after(1), []);
+    }
     group.apply(with_key());
-    assert_eq!(group.after(1)[0].detail, "59 jobs wait behind their ordering keys");
+    assert_eq!(group.after(1)[0].detail, "119 jobs wait behind their ordering keys");
 }
 
 #[test]
