@@ -49,7 +49,7 @@ pub struct Proposal<O = raftdeck_jobs::Op> {
     pub wait: Option<Duration>,
     /// The user that asks: it may use only its own leases.
     pub user: Option<Arc<str>>,
-    /// Its entry for the audit log. Only for a replica that [replicates those](crate::group::Replica::replicates_audit).
+    /// Its entry for the audit log. Only for a replica that replicates those.
     pub audit: Option<Box<Note>>,
 }
 
