@@ -68,7 +68,7 @@ pub const TICK_MOVES_MAX: u32 = 10_000;
 pub const STEP_MOVES_MAX: u32 = 1_000;
 /// How much work that others have left an operation does on its way, from log format 5 on. Ticks do the rest.
 pub const PASSING_MOVES_MAX: u32 = 16;
-/// Most users with a share.
+/// The maximum number of users with a share.
 pub const SHARES_MAX: usize = 10_000;
 
 /// The bounds of the state as values, so that tests can reach them.

@@ -16,7 +16,7 @@ use crate::job::Job;
 
 /// A queue with more routes stays in their orders when it closes.
 const FEW_ROUTES: usize = 8;
-/// Most closed queues that a claim has to skip.
+/// The maximum number of closed queues that a claim has to skip.
 const LINGERING_MAX: usize = 32;
 
 /// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
