@@ -22,7 +22,8 @@ def stay_calm(stage, seconds):
         stage.submit(1000, "echo", "burst")
         stage.submit(200, "echo", "later", delay_ms=20_000)
         stage.submit(100, "sleep", "slow", payload="2000")
-        stage.submit(100, "echo", "limited")
+        # The slow jobs hold all 12 executors for 17 s. In the rest of the interval, the limit lets about 60 start.
+        stage.submit(40, "echo", "limited")
         end = time.monotonic() + BURST_INTERVAL
         while time.monotonic() < end:
             assert problems(stage) == []
