@@ -34,7 +34,7 @@ impl Job {
         let earlier = self.history.partition_point(|event| event.index <= index);
         let is_progress = |what| !matches!(what, HistoryKind::Retried | HistoryKind::Replaced);
         let may_progress = ignores_progress && !self.state.is_final();
-        // Without an earlier event, the job is newer, or the events since then are no longer all known.
-        earlier > 0 && self.history[earlier..].iter().all(|event| may_progress && is_progress(event.what))
+        self.has_history_since(index)
+            && self.history[earlier..].iter().all(|event| may_progress && is_progress(event.what))
     }
 }

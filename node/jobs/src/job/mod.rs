@@ -59,7 +59,7 @@ pub struct Job {
     pub cancel_requested: bool,
     /// Takes no memory before the first attempt has ended.
     pub end: LazyEnd,
-    /// The oldest event first; heartbeats are left out.
+    /// The oldest event first; heartbeats are left out. A job that [lacks notes](Job::lacks_notes) has only some events here.
     pub history: Vec<HistoryEvent>,
     /// Older events that were dropped from the history.
     pub history_dropped: u32,

@@ -1,15 +1,26 @@
-//! The texts of a job: its error, the notes of its history, and its log. No operation reads them, so they can leave memory like a payload.
+//! What no operation reads of a job: its error, its log, the notes of its history, and most events. These can leave memory like a payload.
 //!
-//! A job gets the option [`Notes`] once its texts are long. From then on they are no part of its digest, which must be computed
-//! without them. The checksum of the row still covers them, and the digest of the last failure covers its error.
+//! A job gets the option [`Notes`] once its texts or its history are long. From then on they are no part of its digest, which must be
+//! computed without them. The checksum of the row still covers them, and the digest of the last failure covers its error.
+
+use std::collections::BTreeMap;
 
 use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
-use super::{Job, options::JobOption};
+use super::{HistoryEvent, HistoryKind, Job, options::JobOption};
+use crate::limits::HISTORY_MAX;
 
 /// Shorter texts are not worth a read of the state database.
 const LONG_BYTES: usize = 96;
+
+/// The same for a history with fewer events.
+const LONG_EVENTS: usize = 12;
+
+/// Every event with a multiple of this number stays in memory, to show how far back the history reaches.
+const MILESTONE_EVERY: u64 = HISTORY_MAX as u64 / 2;
+
+const _: () = assert!(HISTORY_MAX <= u64::BITS as usize, "`Notes::evicted` has one bit for each event");
 
 /// Which texts only the state database has. Events and lines are numbered with those that were dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +30,8 @@ pub struct Notes {
     absent_events: u64,
     absent_lines: u64,
     is_error_absent: bool,
+    /// The events that are missing in `Job::history`. The lowest bit stands for the oldest event that was not dropped.
+    evicted: u64,
 }
 
 impl Job {
@@ -35,21 +48,73 @@ impl Job {
 
     /// How many events it has ever had.
     pub fn event_count(&self) -> u64 {
-        u64::from(self.history_dropped) + self.history.len() as u64
+        u64::from(self.history_dropped) + self.history_len() as u64
+    }
+
+    /// The length of its history with the evicted events, which is the same on all replicas.
+    pub(crate) fn history_len(&self) -> usize {
+        self.history.len() + self.evicted().count_ones() as usize
+    }
+
+    fn evicted(&self) -> u64 {
+        self.notes().map_or(0, |notes| notes.evicted)
+    }
+
+    /// The events that this record has, each with its number. The submit has the number 0.
+    pub fn numbered_events(&self) -> impl Iterator<Item = (u64, &HistoryEvent)> {
+        let evicted = self.evicted();
+        let places = (0..HISTORY_MAX as u64).filter(move |place| evicted & (1 << place) == 0);
+        places.map(|place| u64::from(self.history_dropped) + place).zip(&self.history)
+    }
+
+    /// Whether the job existed at the entry `index`, and certainly no later event was dropped. Eviction does not change the result.
+    pub(super) fn has_history_since(&self, index: u64) -> bool {
+        let milestone = self.numbered_events().find(|(number, _)| number.is_multiple_of(MILESTONE_EVERY));
+        milestone.is_some_and(|(_, event)| event.index <= index)
+    }
+
+    pub(super) fn drop_oldest_event(&mut self) {
+        if self.evicted() & 1 == 0 {
+            self.history.remove(0);
+        }
+        self.edit_notes(|notes| notes.evicted >>= 1);
+        self.history_dropped = self.history_dropped.saturating_add(1);
+    }
+
+    /// Whether an operation or a query may read this event of `history`: it is the last of its kind, ends the last attempt, or
+    /// counts in [`Job::lost_attempts`]. Further events never make it true again, so replicas may evict at different times.
+    fn is_read(&self, position: usize) -> bool {
+        use HistoryKind::{CancelRequested, Claimed, Failed, LeaseExpired, TimedOut};
+        let what = self.history[position].what;
+        let follows = |kind| self.history[position + 1..].iter().any(|event| event.what == kind);
+        let previous = self.history[..position].iter().rfind(|event| event.what != CancelRequested);
+        let ends_attempt = what != CancelRequested && previous.is_some_and(|event| event.what == Claimed);
+        !follows(what)
+            || (ends_attempt && !follows(Claimed))
+            || (what == LeaseExpired && !follows(Failed) && !follows(TimedOut))
+    }
+
+    /// Replaces the history with these numbered events, and marks the others as evicted.
+    fn keep_events(&mut self, events: BTreeMap<u64, HistoryEvent>) {
+        let first = u64::from(self.history_dropped);
+        let missing = (first..self.event_count()).filter(|number| !events.contains_key(number));
+        let evicted = missing.map(|number| 1_u64 << (number - first)).sum();
+        self.history = events.into_values().collect();
+        self.edit_notes(|notes| notes.evicted = evicted);
     }
 
     pub(crate) fn log(&self) -> &[String] {
         self.options.progress().map_or(&[], |progress| &progress.log)
     }
 
-    /// Allows the texts of a waiting job to leave memory, if they are long.
+    /// Allows the texts and events of a waiting job to leave memory, if they are long.
     pub(crate) fn detach_long_notes(&mut self) {
         if self.state.is_final() || self.lease.is_some() || self.notes().is_some() {
             return;
         }
         let of_events: usize = self.history.iter().map(|event| event.note.len()).sum();
         let others: usize = self.end.error.iter().chain(self.log()).map(String::len).sum();
-        if of_events + others >= LONG_BYTES {
+        if of_events + others >= LONG_BYTES || self.history.len() >= LONG_EVENTS {
             self.options.set(JobOption::Notes(Notes::default()));
         }
     }
@@ -64,17 +129,23 @@ impl Job {
         self.edit_notes(|notes| notes.lines_dropped += lines as u64);
     }
 
-    /// Drops the texts, if they are detached. The result is the same on all replicas.
+    /// Drops the texts and events, if they are detached. The result is the same on all replicas.
     pub(crate) fn leave_notes(&mut self) {
         let Some(Notes { lines_dropped, .. }) = self.notes() else { return };
-        self.history.iter_mut().for_each(|event| event.note = Name::default());
+        let read = self
+            .numbered_events()
+            .enumerate()
+            .filter(|(position, (number, _))| number.is_multiple_of(MILESTONE_EVERY) || self.is_read(*position));
+        let bare = read.map(|(_, (number, event))| (number, HistoryEvent { note: Name::default(), ..*event }));
+        self.keep_events(bare.collect());
         self.options.log_mut().fill(String::new());
         let is_error_absent = self.end.error.is_some();
         if is_error_absent {
             self.end.error = Some(String::new());
         }
         let absent_lines = lines_dropped + self.log().len() as u64;
-        let notes = Notes { lines_dropped, absent_events: self.event_count(), absent_lines, is_error_absent };
+        let absent_events = self.event_count();
+        let notes = Notes { lines_dropped, absent_events, absent_lines, is_error_absent, evicted: self.evicted() };
         self.options.set(JobOption::Notes(notes));
     }
 
@@ -87,11 +158,13 @@ impl Job {
     #[must_use]
     pub fn with_notes_of(mut self, stored: &Job) -> Job {
         let Some(notes) = self.notes() else { return self };
-        for (number, event) in (u64::from(self.history_dropped)..notes.absent_events).zip(&mut self.history) {
-            if let Some(same) = numbered(&stored.history, stored.history_dropped.into(), number) {
-                event.note = same.note.clone();
-            }
+        let absent = u64::from(self.history_dropped)..notes.absent_events;
+        let loaded = stored.numbered_events().filter(|(number, _)| absent.contains(number));
+        let mut events = BTreeMap::new();
+        for (number, event) in self.numbered_events().chain(loaded) {
+            events.insert(number, event.clone());
         }
+        self.keep_events(events);
         let first_stored_line = stored.notes().unwrap_or_default().lines_dropped;
         for (number, line) in (notes.lines_dropped..notes.absent_lines).zip(self.options.log_mut()) {
             *line = numbered(stored.log(), first_stored_line, number).cloned().unwrap_or_default();
@@ -99,7 +172,9 @@ impl Job {
         if notes.is_error_absent {
             self.end.error = Some(stored.end.error.clone().unwrap_or_default());
         }
-        self.options.set(JobOption::Notes(Notes { lines_dropped: notes.lines_dropped, ..Notes::default() }));
+        // The copy from a peer that is ahead may have dropped some of the evicted events.
+        let evicted = self.evicted();
+        self.options.set(JobOption::Notes(Notes { lines_dropped: notes.lines_dropped, evicted, ..Notes::default() }));
         self
     }
 }

@@ -316,10 +316,9 @@ impl Job {
         }
     }
 
-    fn note(&mut self, at: At, what: HistoryKind, note: &str) {
-        if self.history.len() == HISTORY_MAX {
-            self.history.remove(0);
-            self.history_dropped = self.history_dropped.saturating_add(1);
+    pub(crate) fn note(&mut self, at: At, what: HistoryKind, note: &str) {
+        if self.history_len() == HISTORY_MAX {
+            self.drop_oldest_event();
         }
         let note = note[..note.floor_char_boundary(NOTE_BYTES_MAX)].into();
         self.history.push(HistoryEvent { at_ms: at.now_ms, index: at.index, attempt: self.attempt, what, note });

@@ -53,7 +53,7 @@ impl Summary {
     /// Leaves out a job that is in further indexes.
     pub(super) fn add(&mut self, job: &Job, digest: u64) {
         // The ledger charges the jobs of a block as new ones.
-        let is_plain = job.options.is_empty() || job.options.is_plain() && job.history.len() <= FREE_EVENTS;
+        let is_plain = job.options.is_empty() || job.options.is_plain() && job.history_len() <= FREE_EVENTS;
         if !is_plain || !matches!(job.state, JobState::Available | JobState::Scheduled) {
             return;
         }

@@ -207,12 +207,12 @@ impl Ledger {
     /// Counts a live job for its owner, and its lease for the user of its worker.
     pub(crate) fn count_job(&mut self, job: &Job, change: i64) {
         if let Some(user) = job.lease.as_ref().and_then(|lease| user_of_worker(&lease.worker)) {
-            let data_bytes = 2 * EVENT_BYTES * job.history.len() + LOG_LINE_BYTES_MAX * job.log().len();
+            let data_bytes = 2 * EVENT_BYTES * job.history_len() + LOG_LINE_BYTES_MAX * job.log().len();
             self.count(user, Holding::Leases, data_bytes, change);
         }
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
-            self.count_jobs(owner, [&route(job), &job.queue], options, job.history.len(), change);
+            self.count_jobs(owner, [&route(job), &job.queue], options, job.history_len(), change);
             for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
                 if self.count_use(parent_key(owner, parent), change) {
                     self.count(owner, Holding::ResultRoom, 0, change);

@@ -98,8 +98,42 @@ fn a_job_that_keeps_failing_stays_small_and_keeps_its_history() {
         tables.write(&changes);
         cold.machine.leave_to_disk(&changes, 0);
     }
-    assert!(cold.jobs().job(JobId(1)).unwrap().pack().len() < 700);
+    assert!(cold.jobs().job(JobId(1)).unwrap().pack().len() < 170);
     let mut lookup = cold.jobs().look_up(JobId(1), 0);
     lookup.complete(|_| Ok::<_, ()>(tables.live().pop())).unwrap();
     assert_eq!(lookup.job(), Some(warm.job(JobId(1))));
+}
+
+#[test]
+fn evicted_events_change_nothing_that_operations_read() {
+    use HistoryKind::*;
+    let kinds = [Claimed, Claimed, Failed, LeaseExpired, Snoozed, Available, CancelRequested, Cancelled, Retried];
+    let mut log = TestLog::new();
+    let id = log.submit(job()).id;
+    for seed in 0..40_u64 {
+        let mut whole = Job::clone(log.job(id));
+        let mut cold = whole.clone();
+        let mut stored = whole.clone();
+        for index in 2..200 {
+            let random = digest(&(seed, index)) as usize;
+            // A long run of few kinds pushes the last event of the others out of the history.
+            let what = if (80..160).contains(&index) { kinds[3 + random % 3] } else { kinds[random % kinds.len()] };
+            for job in [&mut whole, &mut cold] {
+                job.note(raftdeck_machine::At { index, now_ms: index }, what, "w");
+                job.detach_long_notes();
+            }
+            if (random >> 8).is_multiple_of(5) {
+                stored = cold.clone().with_notes_of(&stored);
+                assert_eq!(stored, whole, "seed {seed}");
+                cold.leave_notes();
+            }
+            let read = |job: &Job| {
+                let last = kinds.map(|kind| Some(job.history.iter().rfind(|event| event.what == kind)?.index));
+                let is_same = [0, 1, 20, 50, 70].map(|back| job.is_as_it_was(index.saturating_sub(back), true));
+                (is_same, job.digest(), job.lost_attempts(), job.last_attempt(), job.history_len(), last)
+            };
+            assert_eq!(read(&cold), read(&whole), "seed {seed}, entry {index}");
+        }
+        assert!(cold.history.len() < whole.history.len());
+    }
 }

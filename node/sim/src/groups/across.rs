@@ -449,7 +449,8 @@ impl Across {
             self.children.remove(&id);
             self.cancelled.extend(child.cancelled_by().map(|_| id));
             // An operator may have retried or cancelled it.
-            let is_released = child.history.len() == 1 || child.history[1].what == HistoryKind::Unblocked;
+            let is_released = child.history.len() == 1
+                || child.numbered_events().any(|(number, event)| number == 1 && event.what == HistoryKind::Unblocked);
             let allows = |end: &Option<JobState>| {
                 if_failed == IfFailed::Run
                     || end.is_some_and(|end| (end == JobState::Completed) == (if_failed == IfFailed::Cancel))

@@ -214,7 +214,10 @@ impl Features {
             // An operator's retry overrides what a job waits for.
             let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
             let rests = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
-            let is_taken = job.history.windows(2).any(|two| rests(two[0].what) && two[1].what == HistoryKind::Claimed);
+            let mut pairs = job.numbered_events().zip(job.numbered_events().skip(1));
+            let is_taken = pairs.any(|((number, event), (next_number, next))| {
+                next_number == number + 1 && rests(event.what) && next.what == HistoryKind::Claimed
+            });
             law("a suspended or snoozed job is not claimed", !is_taken)?;
             let is_late = job.handler == schedule && self.paused.is_some_and(|index| job.submit_index > index);
             law("a paused schedule submits nothing", !is_late)?;
