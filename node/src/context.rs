@@ -36,7 +36,10 @@ const STATUS_WITHIN: Duration = Duration::from_secs(1);
 /// The parts of a node that its services use, with one group selected.
 #[derive(Clone, Debug)]
 pub struct NodeContext {
+    /// The cluster file as it was at the start.
     pub cluster: Arc<ClusterFile>,
+    /// The cluster file as it was read last. A reload replaces it.
+    pub current_file: tokio::sync::watch::Sender<Arc<ClusterFile>>,
     pub node: NodeId,
     /// Of the data directory.
     pub storage_id: String,

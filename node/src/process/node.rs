@@ -180,6 +180,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let executing = Arc::new(AtomicU64::new(0));
     let context = Arc::new(NodeContext {
         cluster: Arc::clone(&cluster),
+        current_file: watch::Sender::new(Arc::clone(&cluster)),
         node: node.id,
         storage_id,
         started,
