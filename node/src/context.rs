@@ -18,7 +18,7 @@ use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::founding::Standing, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
     client::{Credentials, Dial, admin},
-    cluster::{ClusterFile, RetentionScope},
+    cluster::ClusterFile,
     wire,
 };
 use tokio::time::timeout;
@@ -28,6 +28,7 @@ use crate::{
     handle::{Handle, SharedTable},
     journal::Journal,
     net::transport::Links,
+    runtime::config::SharedConfig,
 };
 
 /// Time for another node to send its status.
@@ -45,7 +46,8 @@ pub struct NodeContext {
     pub storage_id: String,
     pub started: Instant,
     pub budget: Budget,
-    pub retention_scope: RetentionScope,
+    /// The settings and handlers in effect. Do not hold them across an await.
+    pub config: SharedConfig,
     pub observer: Arc<Observer>,
     pub journal: Arc<Journal>,
     pub book: Arc<AddressBook>,
@@ -78,6 +80,11 @@ impl NodeContext {
     /// A time limit that follows the timing of the cluster. `default` is that for the default timing.
     pub(crate) fn limit(&self, default: Duration) -> Duration {
         self.cluster.timing.stretch(default)
+    }
+
+    /// This node's file, with the settings of the log in place of its own.
+    pub(crate) fn effective_file(&self) -> Arc<ClusterFile> {
+        self.config.borrow().effective()
     }
 
     /// Asks another node for its status.

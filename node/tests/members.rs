@@ -73,7 +73,14 @@ impl Node {
 
     async fn add(&self, node: &NodeEntry, learner_only: bool) -> Result<wire::ChangeReply, Status> {
         let (peer, api) = (node.peer.to_string(), node.api.to_string());
-        let request = wire::AddMemberRequest { node: node.id.0, name: node.name.clone(), peer, api, learner_only };
+        let request = wire::AddMemberRequest {
+            node: node.id.0,
+            name: node.name.clone(),
+            peer,
+            api,
+            learner_only,
+            ..Default::default()
+        };
         self.retry(async |mut admin| admin.add_member(request.clone()).await).await
     }
 
@@ -197,7 +204,14 @@ async fn invalid_changes_are_refused_in_one_line() {
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
     wait_for("a leader", wait::WITHIN, async || Ok(n1.members().await?)).await;
     let (api, peer) = (two.api.to_string(), two.peer.to_string());
-    let good = wire::AddMemberRequest { node: 2, name: "n2".into(), peer, api: api.clone(), learner_only: false };
+    let good = wire::AddMemberRequest {
+        node: 2,
+        name: "n2".into(),
+        peer,
+        api: api.clone(),
+        learner_only: false,
+        ..Default::default()
+    };
     let own_api = n1.api();
     for (request, line) in [
         (wire::AddMemberRequest { node: 0, ..good.clone() }, "node id 0: ids start at 1".to_owned()),

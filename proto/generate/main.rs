@@ -91,7 +91,18 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         builder = builder.boxed(format!(".raftdeck.v1.Observation.what.{large}"));
     }
     builder = builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress");
+    // Each frame is moved once, so a box would gain nothing, and it would change a released type.
+    builder = builder.enum_attribute(".raftdeck.v1.PeerFrame.frame", "#[allow(clippy::large_enum_variant)]");
     builder = builder.field_attribute(".raftdeck.v1.Fault.ended", "#[serde(skip)]");
+    for (field, is_unset) in [
+        ("MemberAddress.etcd", "String::is_empty"),
+        ("MemberAddress.http", "String::is_empty"),
+        ("MemberAddress.moved", "std::ops::Not::not"),
+        ("OperatorRequest.config_change", "String::is_empty"),
+    ] {
+        let attribute = format!("#[serde(skip_serializing_if = \"{is_unset}\")]");
+        builder = builder.field_attribute(format!(".raftdeck.v1.{field}"), attribute);
+    }
     for (field, names) in [
         ("RoleChanged.role", "role"),
         ("Cause.reason", "reason"),

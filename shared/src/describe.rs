@@ -255,6 +255,7 @@ pub fn operator_request(asked: &crate::wire::OperatorRequest, names: Names<'_>) 
         (Some(bulk), _) => bulk_action(bulk),
         (None, Some(typed)) => request(typed, names),
         (None, None) if let Some(share) = &asked.share => share_change(share),
+        (None, None) if !asked.config_change.is_empty() => crate::plain::plain(&asked.config_change),
         (None, None) if asked.local_command.is_empty() => return None,
         (None, None) => asked.local_command.clone(),
     };

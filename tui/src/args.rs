@@ -9,7 +9,9 @@ use raftdeck_control::{
 };
 
 use crate::{
-    cluster::{audit, cert, doctor, faults, groups, init, logs, members, placement, share, status, up, user, watch},
+    cluster::{
+        audit, cert, config, doctor, faults, groups, init, logs, members, placement, share, status, up, user, watch,
+    },
     completions, console,
     data::{backup, recover, restore},
     jobs::{limits, list, load, queues, schedule, submit, workers},
@@ -41,6 +43,7 @@ pub fn verbs() -> Verbs {
 
 const FAMILIES: &[Family] = &[
     Family { name: "schedule", help: "Submit jobs at the times of a cron expression" },
+    Family { name: "config", help: "Show, compare and change the settings and addresses of a running cluster" },
     Family { name: "cert", help: "Make and list the certificates of a cluster with TLS" },
     Family { name: "user", help: "Manage the users of a cluster with TLS: roles, queues, lockouts" },
     Family { name: "token", help: "Create and revoke tokens, with which users call without a certificate" },
@@ -126,6 +129,10 @@ static LATER: &[Verb] = &[
     ),
     Verb::of::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
     Verb::of::<user::RevokeToken>("token revoke", "Revoke a token"),
+    Verb::of::<config::Show>("config show", "Show the settings in effect, and the addresses of the members"),
+    Verb::of::<config::Diff>("config diff", "Compare the settings in effect with a file, or with the nodes' files"),
+    Verb::of::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
+    Verb::of::<config::Address>("config address", "Change the addresses of a member"),
     Verb::of::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
     Verb::of::<share::List>("share list", "List what each user holds and may hold"),
     Verb::of::<share::Free>(

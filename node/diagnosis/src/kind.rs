@@ -47,6 +47,9 @@ pub enum Kind {
     WritesRefused,
     LimitReached,
     Overloaded,
+    SettingsDiffer,
+    HandlersDiffer,
+    AddressesDiffer,
     OlderRelease,
     QueueFull,
     NoWorker,
@@ -232,6 +235,27 @@ const DESCRIPTIONS: &[Description] = &[
         remedy: "send fewer requests at a time, and check the disks",
     },
     Description {
+        kind: Kind::SettingsDiffer,
+        name: "settings_differ",
+        severity: Severity::Warning,
+        hint: "apply or copy the file",
+        remedy: "see `raftdeck config diff`; run `raftdeck config apply FILE` with the right file, and give the node that file",
+    },
+    Description {
+        kind: Kind::HandlersDiffer,
+        name: "handlers_differ",
+        severity: Severity::Warning,
+        hint: "copy the file, reload",
+        remedy: "add the handlers to its file, with external = true if it must not run them, and run `raftdeck reload`",
+    },
+    Description {
+        kind: Kind::AddressesDiffer,
+        name: "addresses_differ",
+        severity: Severity::Warning,
+        hint: "correct its addresses",
+        remedy: "restart it with the new addresses in its file, or correct them with `raftdeck config address`",
+    },
+    Description {
         kind: Kind::OlderRelease,
         name: "older_release",
         severity: Severity::Warning,
@@ -394,6 +418,8 @@ impl Kind {
         match self {
             // One slow operation stays in the statistics of latencies for up to ten seconds.
             Kind::SlowDisk | Kind::SlowLink | Kind::SlowCommits => 12_000,
+            // The nodes do not read their new files at the same moment.
+            Kind::SettingsDiffer | Kind::HandlersDiffer | Kind::AddressesDiffer => 5_000,
             Kind::FollowerBehind => 5_000,
             // An election, and the workers' search for the new leader, take less.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,

@@ -3,6 +3,9 @@
 //! They come from three sources, in this order: the cluster file, the membership in the log (nodes that joined later), and
 //! the hello of a node that connected (a new leader must get answers before its log has arrived).
 //!
+//! Addresses that an administrator has changed in the log come before all three, unless the node's own hello confirms those
+//! that it had without the change. It has then not moved yet, or it has moved again and the files were edited.
+//!
 //! Law: the memory that unknown nodes can use is bounded.
 
 use std::{
@@ -27,6 +30,7 @@ pub struct AddressBook {
 #[derive(Debug, Default)]
 struct Learnt {
     members: BTreeSet<NodeId>,
+    moved: BTreeMap<NodeId, MemberAddress>,
     from_log: BTreeMap<NodeId, MemberAddress>,
     from_hello: BTreeMap<NodeId, MemberAddress>,
 }
@@ -40,13 +44,7 @@ impl AddressBook {
     /// The nodes of a cluster file.
     #[must_use]
     pub fn of(cluster: &ClusterFile) -> AddressBook {
-        let address = |n: &raftdeck_shared::cluster::NodeEntry| MemberAddress {
-            node: n.id.0,
-            name: n.name.clone(),
-            peer: n.peer.to_string(),
-            api: n.api.to_string(),
-        };
-        let file = cluster.nodes.iter().map(|n| (n.id, address(n))).collect();
+        let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect();
         AddressBook { allow_remote: cluster.is_remote_allowed(), file, learnt: Mutex::default() }
     }
 
@@ -83,12 +81,47 @@ impl AddressBook {
     /// The address of a node.
     #[must_use]
     pub fn find(&self, node: NodeId) -> Option<MemberAddress> {
-        if let Some(address) = self.file.get(&node) {
-            return Some(address.clone());
-        }
+        self.choose(&self.learnt.lock().expect("no holder panics"), node).cloned()
+    }
+
+    fn choose<'a>(&'a self, learnt: &'a Learnt, node: NodeId) -> Option<&'a MemberAddress> {
+        let said = learnt.from_hello.get(&node).filter(|says| !says.peer.is_empty());
+        let configured = self.file.get(&node).or(learnt.from_log.get(&node));
+        let is_confirmed = configured.zip(said).is_some_and(|(configured, said)| configured.ports().eq(said.ports()));
+        if is_confirmed { configured } else { learnt.moved.get(&node).or(configured).or(said) }
+    }
+
+    /// The addresses at which to call a peer, in order. One that has moved has two, so neither a typo nor an old file cuts it off.
+    #[must_use]
+    pub fn peer_addresses(&self, node: NodeId) -> Vec<String> {
         let learnt = self.learnt.lock().expect("no holder panics");
-        let said = || learnt.from_hello.get(&node).filter(|says| !says.peer.is_empty());
-        learnt.from_log.get(&node).or_else(said).cloned()
+        let configured = self.file.get(&node).or(learnt.from_log.get(&node));
+        let mut addresses = Vec::new();
+        for known in [self.choose(&learnt, node), learnt.moved.get(&node), configured].into_iter().flatten() {
+            if !addresses.contains(&known.peer) {
+                addresses.push(known.peer.clone());
+            }
+        }
+        addresses
+    }
+
+    /// Takes the addresses that administrators have changed, as the log has them.
+    pub fn follow_moves(&self, stored: &BTreeMap<NodeId, Vec<u8>>) {
+        let moved = stored.iter().filter_map(|(node, bytes)| Some((*node, membership::address(*node, bytes)?)));
+        self.learnt.lock().expect("no holder panics").moved = moved.collect();
+    }
+
+    /// The addresses that an administrator has given a node.
+    #[must_use]
+    pub fn moved(&self, node: NodeId) -> Option<MemberAddress> {
+        self.learnt.lock().expect("no holder panics").moved.get(&node).cloned()
+    }
+
+    /// Whether a node is a member, or the members are not known yet.
+    #[must_use]
+    pub fn may_be_member(&self, node: NodeId) -> bool {
+        let learnt = self.learnt.lock().expect("no holder panics");
+        learnt.members.is_empty() || learnt.members.contains(&node)
     }
 
     /// The name of a node, or its id if the name is unknown.
@@ -101,11 +134,9 @@ impl AddressBook {
     #[must_use]
     pub fn known(&self) -> Vec<MemberAddress> {
         let learnt = self.learnt.lock().expect("no holder panics");
-        let mut known = learnt.from_hello.clone();
-        known.retain(|_, says| !says.peer.is_empty());
-        known.extend(learnt.from_log.clone());
-        known.extend(self.file.clone());
-        known.into_values().collect()
+        let sources = [&self.file, &learnt.moved, &learnt.from_log, &learnt.from_hello];
+        let nodes: BTreeSet<NodeId> = sources.into_iter().flat_map(BTreeMap::keys).copied().collect();
+        nodes.into_iter().filter_map(|node| self.choose(&learnt, node)).cloned().collect()
     }
 
     /// The members with a known address; without a membership, the nodes of the cluster file.
@@ -125,7 +156,13 @@ mod tests {
     use super::*;
 
     fn at(port: u16) -> MemberAddress {
-        MemberAddress { node: 0, name: format!("p{port}"), peer: format!("h:{port}"), api: format!("h:1{port}") }
+        MemberAddress {
+            node: 0,
+            name: format!("p{port}"),
+            peer: format!("h:{port}"),
+            api: format!("h:1{port}"),
+            ..Default::default()
+        }
     }
 
     fn file() -> ClusterFile {
@@ -155,6 +192,18 @@ mod tests {
         book.follow(&Membership::of([NodeId(1)]));
         node(4, "p4");
         assert_eq!(apis(), ["127.0.0.1:1"]);
+    }
+
+    #[test]
+    fn a_changed_address_overrides_the_file_unless_the_node_confirms_the_file() {
+        let book = AddressBook::of(&file());
+        let node = NodeId(1);
+        book.follow_moves(&[(node, membership::address_bytes(&at(5)).to_vec())].into());
+        assert_eq!(book.peer_addresses(node), ["h:5", "127.0.0.1:2"]);
+        book.heard(node, Some(&MemberAddress::from(&file().nodes[0]))).unwrap();
+        assert_eq!(book.peer_addresses(node), ["127.0.0.1:2", "h:5"]);
+        book.heard(node, Some(&at(5))).unwrap();
+        assert_eq!(book.members()[0].api, "h:15");
     }
 
     #[test]

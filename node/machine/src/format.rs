@@ -51,6 +51,8 @@ pub enum Feature {
     Audit,
     /// A user has several roles, and prefixes of keys.
     Grants,
+    /// Group 1 keeps the settings of the cluster, and changed addresses.
+    StoredConfig,
     /// Replicas ask each other for records that are corrupt.
     Repair,
     /// A step of a bulk action is one operation.
@@ -70,7 +72,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> LogFormat {
         match self {
-            Feature::Audit | Feature::Grants => LogFormat(5),
+            Feature::Audit | Feature::Grants | Feature::StoredConfig => LogFormat(5),
             Feature::SteadyTime
             | Feature::Origin
             | Feature::LargeBacklog

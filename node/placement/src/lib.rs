@@ -12,6 +12,7 @@
 
 mod bootstrap;
 mod compare;
+mod config;
 mod controller;
 mod goal;
 mod hashing;
@@ -26,6 +27,7 @@ mod table;
 
 pub use self::{
     compare::{Change, Comparison, Load, compare, compare_running},
+    config::{ConfigChange, StoredConfig},
     controller::plan,
     lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery},
     observed::{Observed, Report},

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use raftdeck_machine::{Persisted, Tracked};
+use raftdeck_machine::{Feature, Persisted, Tracked};
 use raftdeck_raft::{GroupId, Membership, NodeId, Origin, StorageId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Group, Lineage, Order, Recovery, Refusal, State, Table, Zone};
+use crate::{ConfigChange, Group, Lineage, Order, Recovery, Refusal, State, StoredConfig, Table, Zone};
 
 /// An operation in the log. New ones are added at the end: the position of a variant is its number there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,20 +41,27 @@ pub enum Op {
     Recover(Recovery),
     /// Records the generations that the groups have in a backup.
     Resume(BTreeMap<GroupId, u32>),
+    /// Changes settings or addresses. It needs no table.
+    Configure(ConfigChange),
 }
 
 impl Op {
     /// The format that a node must read to apply this operation.
     pub fn format(&self) -> u32 {
-        if matches!(self, Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_)) { 4 } else { 3 }
+        match self {
+            Op::Configure(_) => Feature::StoredConfig.since().0,
+            Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_) => 4,
+            _ => 3,
+        }
     }
 }
 
-/// The placement table and the lineage in group 1, and in each group its origin and the row that it follows.
+/// The placement table, the lineage and the configuration in group 1, and in each group its origin and the row that it follows.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
     stored: Tracked<Stored>,
     origins: Tracked<Origins>,
+    config: Tracked<StoredConfig>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -95,6 +102,11 @@ impl Placement {
 
     pub fn origin(&self) -> Origin {
         self.origins.get(&KEY).map(|origins| origins.own).unwrap_or_default()
+    }
+
+    pub fn config(&self) -> &StoredConfig {
+        static NONE: StoredConfig = StoredConfig { version: 0, settings: String::new(), addresses: BTreeMap::new() };
+        self.config.get(&KEY).unwrap_or(&NONE)
     }
 
     pub fn lineage(&self) -> &Lineage {
@@ -150,6 +162,12 @@ impl Placement {
                 }
                 return Ok(());
             }
+            Op::Configure(change) => {
+                let mut config = self.config().clone();
+                config.apply(change);
+                self.config.insert(KEY, config);
+                return Ok(());
+            }
             Op::CreateFor(new, charter) => {
                 if !self.was_placed() {
                     self.origins_mut().lineage.charter = charter;
@@ -174,13 +192,13 @@ impl Placement {
         self.origins.get_mut(&KEY).expect("it exists now")
     }
 
-    pub fn persisted(&mut self) -> [&mut dyn Persisted; 2] {
-        [&mut self.stored, &mut self.origins]
+    pub fn persisted(&mut self) -> [&mut dyn Persisted; 3] {
+        [&mut self.stored, &mut self.origins, &mut self.config]
     }
 
     /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
     pub fn digest(&self) -> u64 {
-        self.stored.digest()
+        self.stored.digest().wrapping_add(self.config.digest())
     }
 }
 
@@ -200,6 +218,7 @@ impl fmt::Display for Op {
             Op::Undrain(node) => write!(f, "use {node} again"),
             Op::MoveReplica { group, from, to } => write!(f, "move group {} from {from} to {to}", group.0),
             Op::MoveLeader { group, to } => write!(f, "let {to} lead group {}", group.0),
+            Op::Configure(change) => write!(f, "{change}"),
             Op::Clear => f.write_str("clear the placement"),
             Op::Resume(_) => f.write_str("record the generations"),
             Op::Found(_) => f.write_str("record the origin"),

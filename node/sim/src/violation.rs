@@ -31,6 +31,9 @@ pub enum Violation {
     /// A change took effect without its entry in the audit log.
     #[error("{node} has applied entry {index}, and its audit log lacks it")]
     NotAudited { node: NodeId, index: u64 },
+    /// A committed change of settings or addresses is not in effect.
+    #[error("{node} has applied entry {index}, and its configuration lacks it")]
+    ConfigLost { node: NodeId, index: u64 },
     /// A node takes its own state for wrong.
     #[error("{node} has another state than a majority as of entry {index}")]
     Diverged { node: NodeId, index: Index },

@@ -31,6 +31,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Limits"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
         "/raftdeck.v1.BulkActions/Act" | "/raftdeck.v1.BulkActions/RetryDependents" => OPERATORS,
+        "/raftdeck.v1.Configuration/GetConfig" => READERS,
+        "/raftdeck.v1.Configuration/ApplyConfig" | "/raftdeck.v1.Configuration/SetAddresses" => ADMINS,
         "/raftdeck.v1.Shares/ListShares" => READERS,
         "/raftdeck.v1.Shares/SetShare" | "/raftdeck.v1.Shares/FreeShare" => ADMINS,
 

@@ -8,6 +8,7 @@
 
 mod admin;
 mod call;
+mod config;
 pub(crate) mod etcd;
 mod groups;
 mod jobs;
@@ -21,8 +22,8 @@ use raftdeck_shared::{
     client::{API_MESSAGE_BYTES_MAX, Client, FORWARD_BYTES_MAX},
     wire::{
         DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, bulk_actions_server::BulkActionsServer,
-        groups_server::GroupsServer, jobs_server::JobsServer, journal_server::JournalServer,
-        shares_server::SharesServer,
+        configuration_server::ConfigurationServer, groups_server::GroupsServer, jobs_server::JobsServer,
+        journal_server::JournalServer, shares_server::SharesServer,
     },
 };
 use tokio::{net::TcpListener, sync::watch};
@@ -79,6 +80,7 @@ pub(crate) async fn serve(
             .add_service(reflection.clone())
             .add_service(jobs)
             .add_service(bulk.clone())
+            .add_service(ConfigurationServer::new(config::ConfigService(Arc::clone(first))))
             .add_service(SharesServer::new(jobs::SharesService(forwarder.clone())))
             .add_service(admin)
             .add_service(JournalServer::new(journal::JournalService(Arc::clone(first))))

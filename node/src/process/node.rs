@@ -31,6 +31,7 @@ use raftdeck_host::{
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, Restart};
 use raftdeck_replica::{
     codec::membership,
+    config::ConfigSources,
     first_table,
     group::{Replica, founding::Start},
     scheduler::Scheduler,
@@ -166,7 +167,10 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         handles.iter().map(Handle::replica_state).collect(),
     ));
     let budget = memory::budget(&cluster);
+    let scope = retention_scope::of_data(&cluster.jobs, &directory, &opened.groups);
+    let config = watch::Sender::new(ConfigSources::new(Arc::clone(&cluster), scope));
     let me = Me {
+        config: config.clone(),
         state_bytes_max: budget.state_bytes,
         cluster_id: cluster.cluster_id.clone(),
         node: node.id,
@@ -176,6 +180,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         credentials: credentials.clone(),
         answer_within: cluster.timing.stretch(transport::ANSWER_WITHIN),
     };
+    book.heard(node.id, Some(&me.address)).expect("it is in the cluster file");
     let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));
     let executing = Arc::new(AtomicU64::new(0));
     let context = Arc::new(NodeContext {
@@ -185,7 +190,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id,
         started,
         budget,
-        retention_scope: retention_scope::of_data(&cluster.jobs, &directory, &opened.groups),
+        config,
         observer: Arc::clone(&observer),
         journal,
         book: Arc::clone(&book),
@@ -224,6 +229,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if groups.len() > 1 {
         tokio::spawn(controller::run(Arc::clone(&context)));
     }
+    tokio::spawn(crate::runtime::config::follow(Arc::clone(&context)));
     tokio::spawn(sampler::run(groups.iter().map(|group| Arc::clone(&group.context)).collect()));
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
@@ -326,11 +332,14 @@ fn assemble_groups(
         started,
         budget,
         taken,
+        config: context.config.clone(),
+        book: Arc::clone(&context.book),
         table: context.table.clone(),
         standing,
     });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     let stored = groups[0].machine.service().placement.clone();
+    setup.publish_config(stored.config());
     let first_table = match stored.table() {
         _ if joins || count == 1 => None,
         Some(table) => Some(table.clone()), // The nodes of the cluster file may no longer suffice for one.
@@ -353,7 +362,7 @@ fn assemble_groups(
         };
         let found = Restart { hard, start, entries, applied };
         let scheduler = Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.now());
-        state_store.retention = Arc::new(cluster.jobs.clone());
+        state_store.retention = Arc::new(context.config.borrow().retention());
         state_store.cache_bytes = context.budget.cache_bytes();
         let disk = Disk {
             group,

@@ -32,12 +32,12 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
 
 async fn lead(context: &NodeContext) {
     let timing = context.cluster.timing;
-    let dead_after_ms = u64::from(context.cluster.groups.replace_after_s) * 1000;
-    let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
     let mut since = Instant::now();
     // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.
     let mut settled = None;
     loop {
+        let dead_after_ms = u64::from(context.effective_file().groups.replace_after_s) * 1000;
+        let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
         let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let cluster = Arc::clone(&context.cluster);
         let query = context.handle.query(move |replica, _| {

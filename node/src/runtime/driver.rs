@@ -11,6 +11,7 @@ use raftdeck_host::{clock::wall_ms, faults::Faults};
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
+    config::ConfigSources,
     group::{Input, Refused, Ticket},
     scheduler::{Output, Scheduler},
     storage::{
@@ -55,6 +56,7 @@ pub struct Driver {
     publisher: Publisher,
     faults: Arc<Faults>,
     setup: Arc<Setup>,
+    config: watch::Receiver<ConfigSources>,
     callers: HashMap<Ticket, Waiter>,
     last_ticket: u64,
     /// The task on the log, and those on the state database and its snapshots.
@@ -84,6 +86,7 @@ impl Driver {
             outbox,
             publisher,
             faults,
+            config: setup.config.subscribe(),
             setup,
             callers: HashMap::new(),
             last_ticket: Ticket::OWN.0,
@@ -218,7 +221,21 @@ impl Driver {
         }
     }
 
+    fn follow_config(&mut self) {
+        if !self.config.has_changed().unwrap_or(false) {
+            return;
+        }
+        let config = self.config.borrow_and_update();
+        self.scheduler.set_guard(config.guard());
+        let retention = config.retention();
+        if *self.disk.state_store.retention != retention {
+            self.disk.state_store.retention = Arc::new(retention);
+            self.scheduler.retention_changed();
+        }
+    }
+
     fn run_scheduler(&mut self) {
+        self.follow_config();
         let now_ms = self.now_ms();
         let callers = &mut self.callers;
         let Output { tasks, send, responses, events, is_renewed, garbage, diverged: _ } =

@@ -1,5 +1,6 @@
 //! The tasks that host the schedulers: they bring inputs, write to the disk, and pass on the output.
 
+pub mod config;
 pub(crate) mod controller;
 pub mod disk;
 pub mod driver;

@@ -6,7 +6,7 @@ use raftdeck_host::telemetry::{
     latency::{Commits, Latencies},
     observer::Observer,
 };
-use raftdeck_placement::Table;
+use raftdeck_placement::{StoredConfig, Table};
 use raftdeck_raft::{GroupId, Index, RoleKind, Term};
 use raftdeck_replica::{
     group::{Event, Replica, founding::Standing},
@@ -40,6 +40,7 @@ struct Known {
     leads: bool,
     off_by_ms: i64,
     users_digest: u64,
+    config: Option<StoredConfig>,
     /// Index and term of the membership that the outbox has.
     membership: Option<(Index, Option<Term>)>,
     is_second_copy: bool,
@@ -102,6 +103,11 @@ impl Publisher {
         let state = replica.machine().service();
         if std::mem::replace(&mut self.known.users_digest, state.users.digest()) != state.users.digest() {
             inbox.users.send_replace(state.users.clone());
+        }
+        let config = state.placement.config();
+        if self.known.config.as_ref() != Some(config) {
+            self.known.config = Some(config.clone());
+            self.setup.publish_config(config);
         }
         if let Some(table) = state.placement.table()
             && self.setup.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())

@@ -2,16 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_host::{clock::wall_ms, resources::memory::Taken};
+use raftdeck_host::{address_book::AddressBook, clock::wall_ms, resources::memory::Taken};
+use raftdeck_placement::StoredConfig;
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
-    group::{Guard, Retention, founding::Standing},
+    group::{Retention, founding::Standing},
     scheduler::{Budget, Pacing, Settings},
 };
 use raftdeck_shared::cluster::ClusterFile;
 use raftdeck_types::duration::millis;
 use tokio::{sync::watch, time::Instant};
 
+use super::config::SharedConfig;
 use crate::handle::SharedTable;
 
 #[derive(Debug)]
@@ -22,6 +24,8 @@ pub(crate) struct Setup {
     pub(crate) started: Instant,
     pub(crate) budget: Budget,
     pub(crate) taken: Taken,
+    pub(crate) config: SharedConfig,
+    pub(crate) book: Arc<AddressBook>,
     /// The driver of group 1 publishes these two.
     pub(crate) table: SharedTable,
     pub(crate) standing: watch::Sender<Standing>,
@@ -52,10 +56,16 @@ impl Setup {
             raft: config,
             tick_ms: timing.tick_ms,
             retention: Retention::new(log.keep_entries, budget.log_bytes()),
-            guard: Guard::new(self.cluster.handlers.keys().cloned(), &self.cluster.keys),
+            guard: self.config.borrow().guard(),
             budget: *budget,
             pacing,
         }
+    }
+
+    /// Passes the settings and the addresses of the log on to the rest of the node.
+    pub(crate) fn publish_config(&self, stored: &StoredConfig) {
+        self.book.follow_moves(&stored.addresses);
+        self.config.send_modify(|config| config.set_stored(stored));
     }
 
     fn ticks(&self, ms: u64) -> u32 {

@@ -76,6 +76,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             found.extend(report.problems);
             queues.extend(report.queues);
         }
+        found.extend(super::file_differences::problems(context));
         found.extend(context.observer.counts.refusals.problems());
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {
             problem.node = context.node.0;
@@ -230,7 +231,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         percent: used.bytes.saturating_mul(100) / used.limit.max(1),
         description: group + &used.describe(context.book.name_of(used.node), holder.as_deref()),
     });
-    sample.full_store = replica.machine().service().keys.full(context.cluster.keys.store_bytes());
+    sample.full_store = replica.machine().service().keys.full(context.effective_file().keys.store_bytes());
     sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
     sample
 }

@@ -36,6 +36,7 @@ mod attempts;
 mod bulk;
 mod call_stream;
 mod claims;
+mod config;
 mod connection;
 mod credentials;
 mod dial;

@@ -65,9 +65,11 @@ use self::location::line_at;
 use crate::ids::NodeId;
 
 mod address;
+mod cluster_settings;
 mod given;
 mod handler;
 mod location;
+mod member_address;
 mod mistakes;
 mod rules;
 mod settings;
@@ -75,6 +77,7 @@ mod units;
 
 pub use self::{
     address::{Address, check_address},
+    cluster_settings::{ClusterSettings, SettingDifference},
     given::{Given, SETTINGS, SWITCH},
     handler::{Handler, JOB_VARIABLES, Text},
     location::line_of_setting,

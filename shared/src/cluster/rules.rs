@@ -59,6 +59,15 @@ impl ClusterFile {
         mistakes.found
     }
 
+    /// The first mistake in settings that come from no file.
+    pub(super) fn mistake_in_settings(&self) -> Option<String> {
+        let empty = DeTable::parse_recoverable("").0;
+        let mut mistakes =
+            Mistakes { path: Path::new(""), text: "", parsed: empty.get_ref(), given: &[], found: Vec::new() };
+        self.check_settings(&mut mistakes);
+        mistakes.found.into_iter().next().map(|mistake| mistake.message)
+    }
+
     fn check_nodes(&self, mistakes: &mut Mistakes<'_>) {
         if self.nodes.is_empty() || self.nodes.len() > NODES_MAX {
             let message = format!("{} nodes: a cluster has 1 to {NODES_MAX}", self.nodes.len());

@@ -127,7 +127,7 @@ impl CpuSettings {
     }
 }
 
-/// How long finished jobs are kept. It must be the same in the file of each node, or some answer for longer than others.
+/// How long finished jobs are kept. These are [settings of the cluster](super::ClusterSettings).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JobSettings {

@@ -123,7 +123,13 @@ impl BusyNode {
             observation_seq: self.seq,
             known: all
                 .zip(self.apis.iter())
-                .map(|(node, api)| wire::MemberAddress { node, name: name(node), peer: api.clone(), api: api.clone() })
+                .map(|(node, api)| wire::MemberAddress {
+                    node,
+                    name: name(node),
+                    peer: api.clone(),
+                    api: api.clone(),
+                    ..Default::default()
+                })
                 .collect(),
             ..Default::default()
         }

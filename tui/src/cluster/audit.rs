@@ -120,6 +120,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
         let typed = match (&operator.bulk, &operator.request) {
             (Some(bulk), _) => json!({ "bulk": bulk }),
             (None, Some(typed)) => json!(typed),
+            (None, None) if !operator.config_change.is_empty() => json!({ "config_change": operator.config_change }),
             (None, None) if let Some(share) = &operator.share => json!({ "share": share }),
             (None, None) => json!({ "local_command": operator.local_command }),
         };

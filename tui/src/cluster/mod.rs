@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod cert;
+pub mod config;
 pub mod doctor;
 pub mod faults;
 pub mod groups;

@@ -73,7 +73,13 @@ async fn without_a_leader_the_last_known_members_are_used() {
         script.election = true;
         (script.status.role, script.status.leader) = (Role::Follower.into(), 0);
         script.status.membership = Some(Membership { voters: vec![1, 2], ..Membership::default() });
-        script.status.known = vec![MemberAddress { node: 2, name: "n2".into(), peer: "h:1".into(), api: "h:2".into() }];
+        script.status.known = vec![MemberAddress {
+            node: 2,
+            name: "n2".into(),
+            peer: "h:1".into(),
+            api: "h:2".into(),
+            ..Default::default()
+        }];
     });
     for command in ["transfer", "remove"] {
         let (code, _, stderr) = call_at(&fake, &[command, "n9"]).await;

@@ -227,6 +227,13 @@ async fn the_documented_fields_are_those_that_are_printed() {
         let words: Vec<&str> = line.split(' ').collect();
         add(words[0], &secure.call(&words).out);
     }
+    let mut edited = raftdeck_shared::cluster::ClusterFile::load(&secure.path("cluster.toml")).unwrap();
+    edited.jobs.keep_finished_days += 1;
+    let edited_path = path("edited.toml");
+    std::fs::write(&edited_path, edited.to_toml()).unwrap();
+    add("config", &secure.call(&["config", "apply", &edited_path, "--json"]).out);
+    add("config", &secure.call(&["config", "diff", "--json"]).out);
+    add("config", &secure.call(&["config", "show", "--json"]).out);
     let (backup, new) = (path("backup"), path("new"));
     let restore =
         Command::new(env!("CARGO_BIN_EXE_raftdeck")).args(["restore", &backup, "--dir", &new, "--json"]).output();

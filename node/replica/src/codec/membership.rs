@@ -17,8 +17,8 @@ pub fn address_bytes(address: &wire::MemberAddress) -> Bytes {
 
 /// Decodes the address of a member.
 #[must_use]
-pub fn address(node: NodeId, bytes: &Bytes) -> Option<wire::MemberAddress> {
-    let address = wire::MemberAddress::decode(bytes.clone()).ok()?;
+pub fn address(node: NodeId, bytes: &[u8]) -> Option<wire::MemberAddress> {
+    let address = wire::MemberAddress::decode(bytes).ok()?;
     Some(wire::MemberAddress { node: node.0, ..address })
 }
 

@@ -35,6 +35,12 @@ impl Guard {
         }
     }
 
+    /// Whether a handler needs no registered worker.
+    #[must_use]
+    pub fn declares(&self, handler: &str) -> bool {
+        self.declared.contains(handler) || (self.is_unlisted)(handler)
+    }
+
     /// Checks an operation before the replica gets it.
     ///
     /// # Errors
@@ -44,8 +50,8 @@ impl Guard {
         let is_unasked = op.as_jobs().is_some() && op.format() >= Feature::SteadyTime.since();
         let awaited = if is_unasked { replica.awaited_upgrade() } else { None };
         // A node that is down and older could neither catch up nor enforce such a grant.
-        let needs_all =
-            matches!(op, Op::Users(_) | Op::Audited(_) | Op::Record(_)) && op.format() >= Feature::Grants.since();
+        let needs_all = matches!(op, Op::Users(_) | Op::Placement(_) | Op::Audited(_) | Op::Record(_))
+            && op.format() >= Feature::Grants.since();
         let awaited = if needs_all { replica.unconfirmed_reader(op.format()) } else { awaited };
         let older = awaited.or_else(|| replica.older_member(op.format()));
         let checked = older.map_or(Ok(()), |node| Err(Refused::OlderRelease(node)));
@@ -76,7 +82,7 @@ impl Guard {
     fn check_handlers(&self, replica: &Replica, op: &Op) -> Result<(), Refused> {
         let (raft, machine) = (replica.raft(), replica.machine());
         let jobs = &machine.service().jobs;
-        let is_known = |name: &str| self.declared.contains(name) || (self.is_unlisted)(name) || jobs.has_handler(name);
+        let is_known = |name: &str| self.declares(name) || jobs.has_handler(name);
         let mut handlers = op.as_jobs().into_iter().flat_map(|op| op.required_handlers());
         let Some(name) = handlers.find(|name| !is_known(name)) else { return Ok(()) };
         if raft.log().term_at(Index(machine.applied())) != Some(raft.term()) {

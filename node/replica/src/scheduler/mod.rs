@@ -70,7 +70,7 @@ pub use self::{
     settings::{Pacing, Settings},
 };
 use crate::{
-    group::{Effects, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
+    group::{Effects, Guard, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
     storage::{
         StorageError,
         tasks::{Access, Done, FileDone, LogDone, LogTask, StateDone, StateTask, Task},
@@ -226,6 +226,16 @@ impl Scheduler {
         if state_bytes > 0 {
             self.set_node_memory(peer, state_bytes);
         }
+    }
+
+    /// The handlers or the limits of keys have changed.
+    pub fn set_guard(&mut self, guard: Guard) {
+        self.cx.settings.guard = guard;
+    }
+
+    /// The host has given the state database other rules of retention. They take effect without a further entry.
+    pub fn retention_changed(&mut self) {
+        self.state_writes.look_for_deletions();
     }
 
     /// A task has ended. After one on the state database, the host must call [`Scheduler::run`] before anyone reads the replica:

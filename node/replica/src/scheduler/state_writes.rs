@@ -54,6 +54,11 @@ impl StateWrites {
         }
     }
 
+    /// Lets the next write happen even if nothing has changed, as the first one does.
+    pub(super) fn look_for_deletions(&mut self) {
+        self.has_begun = false;
+    }
+
     /// A task on the state database begins.
     pub(super) fn note_task(&mut self, task: &StateTask) {
         self.was_last_task = matches!(task, StateTask::Write { .. });

@@ -151,7 +151,9 @@ fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, Backu
 
 /// Begins an empty log [`SKIPPED`] after the state of a group, with these members.
 fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
-    opened.groups[group.position()].machine.skip(SKIPPED);
+    let machine = &mut opened.groups[group.position()].machine;
+    recovery::forget_addresses(machine);
+    machine.skip(SKIPPED);
     begin_at_state(opened, group, term, members)
 }
 

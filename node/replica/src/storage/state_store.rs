@@ -444,6 +444,12 @@ impl StateStore {
         })
     }
 
+    /// The same store with other rules of retention.
+    #[must_use]
+    pub fn with_retention(&self, retention: JobSettings) -> StateStore {
+        StateStore { retention: Arc::new(retention), ..self.clone() }
+    }
+
     /// The finished jobs under the general rule of retention, with the times of the oldest ones.
     ///
     /// # Errors

@@ -24,6 +24,7 @@ const STEP: usize = STEP_MOVES_MAX as usize;
 /// Tables with a few rows, whatever users do.
 pub(crate) const BOUNDED_TABLES: &[&str] = &[
     "audit_ends",
+    "cluster_config",
     "finished_numbers",
     "key_lease_pauses",
     "key_numbers",

@@ -31,6 +31,7 @@ pub(crate) struct Checks {
     chains: BTreeMap<(Index, Term), u64>,
     states: BTreeMap<u64, (NodeId, u64)>,
     audited: super::audit::Expected,
+    configured: super::config::Expected,
     seen: BTreeMap<NodeId, Seen>,
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
@@ -83,6 +84,7 @@ impl Checks {
     /// The log begins anew, far after its end.
     pub(crate) fn begin_at(&mut self, start: LogStart) {
         self.audited = Default::default();
+        self.configured = Default::default();
         self.chains.insert((start.index, start.term), 0);
         (self.committed, self.committed_in, self.base) = (Vec::new(), Vec::new(), start);
         self.seen.values_mut().for_each(|seen| seen.now_ms = 0);
@@ -168,6 +170,7 @@ impl Checks {
                 None if self.place(entry.index) == self.committed.len() => {
                     self.committed.push(entry.clone());
                     self.audited.committed(entry);
+                    self.configured.committed(entry);
                     self.committed_in.push(replica.raft().term());
                 }
                 None => return Err(Violation::CommittedChanged { node, index: entry.index }),
@@ -177,6 +180,7 @@ impl Checks {
             return Ok(());
         }
         self.audited.check(node, replica)?;
+        self.configured.check(node, replica)?;
         let hash = replica.machine().state_hash();
         let (first, known) = *self.states.entry(applied).or_insert((node, hash));
         if known == hash { Ok(()) } else { Err(Violation::StatesDiffer { node, first, applied }) }

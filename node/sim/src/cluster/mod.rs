@@ -8,6 +8,7 @@
 pub(crate) mod ask;
 mod audit;
 mod clocks;
+mod config;
 pub(crate) mod event;
 mod faults;
 mod forgery;

@@ -1,6 +1,6 @@
-//! An operator who adds, drains and removes nodes, kills them for good, and moves replicas and leaders.
+//! An operator who adds, drains and removes nodes, kills them for good, moves replicas and leaders, and changes the configuration.
 
-use raftdeck_placement::{Op, State};
+use raftdeck_placement::{ConfigChange, Op, State};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::Change;
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
@@ -43,6 +43,15 @@ pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'stati
         5..7 => ("drain", victim, Op::Drain(victim)),
         7 => ("undrain", inactive, Op::Undrain(inactive)),
         8 => ("move-leader", holder, Op::MoveLeader { group, to: holder }),
+        // A replica cannot move to where it is.
+        _ if any == holder => {
+            let value: u32 = rng.random();
+            if rng.random_bool(0.5) {
+                ("apply-settings", leader, Op::Configure(ConfigChange::Settings(value.to_string())))
+            } else {
+                ("change-address", any, Op::Configure(ConfigChange::Addresses(any, value.to_le_bytes().into())))
+            }
+        }
         _ => ("move-replica", any, Op::MoveReplica { group, from: holder, to: any }),
     };
     nodes.groups[0].place(leader, op).map(|_| Some((name, node)))

@@ -106,9 +106,9 @@ impl Backup {
             ..backup::lacking(header, &corrupt)
         };
         if self.context.group == GroupId::FIRST {
-            let mut settings = ClusterFile::clone(&self.context.cluster);
+            let mut settings = ClusterFile::clone(&self.context.effective_file());
             // The data directory may decide this, and the backup does not have that directory.
-            if self.context.retention_scope == RetentionScope::Group {
+            if self.context.config.borrow().settings().retention_scope() == RetentionScope::Group {
                 settings.jobs.keep_finished_per = Some(RetentionScope::Group);
             }
             header.cluster_file = settings.to_toml();
@@ -157,7 +157,8 @@ impl Backup {
         let tail = self.context.handle.query(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
         let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
         self.copy().await?;
-        let (store, group) = (self.state_db.store.clone(), self.context.group);
+        let store = self.state_db.store.with_retention(self.context.config.borrow().retention());
+        let group = self.context.group;
         if without_corrupt_jobs {
             return self.on_disk(move |files| backup::salvage(files, &store, group, tail)).await;
         }

@@ -11,13 +11,16 @@ use raftdeck_replica::{
     status::snapshot_progress,
 };
 use raftdeck_shared::{
-    cluster::{Address, check_name},
+    cluster::check_name,
     wire::{self, MemberRole},
 };
 use tonic::Status;
 
 use crate::{
-    api::call::{CHANGE_MAX, READ_MAX, within},
+    api::{
+        call::{CHANGE_MAX, READ_MAX, within},
+        config::check_addresses,
+    },
     context::NodeContext,
     handle::{Control, Proposal, RequestError},
     net::transport::Links,
@@ -35,35 +38,27 @@ pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply,
 
 /// Adds a member.
 pub(super) async fn add(context: &NodeContext, request: wire::AddMemberRequest) -> Result<wire::ChangeReply, Status> {
-    let wire::AddMemberRequest { node, name, peer, api, learner_only } = request;
+    let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request;
     if node == 0 {
         return Err(Status::invalid_argument("node id 0: ids start at 1"));
     }
     check_name("node name", &name).map_err(Status::invalid_argument)?;
-    for address in [&peer, &api] {
-        Address::try_from(address.clone()).map_err(Status::invalid_argument)?;
-    }
-    if peer == api {
-        return Err(Status::invalid_argument(format!("address {peer} is used twice")));
-    }
     // Only the leader's list of members is current; on another node, the change below is refused with the leader's
     // address.
     let leads = context.handle.replica_state().borrow().leads;
-    for known in context.book.members().iter().filter(|known| leads && known.node != node) {
-        if known.name == name {
-            return Err(Status::invalid_argument(format!("node name {name:?} belongs to node id {}", known.node)));
-        }
-        if let Some(taken) = [&peer, &api].into_iter().find(|address| [&known.peer, &known.api].contains(address)) {
-            return Err(Status::invalid_argument(format!("address {taken} belongs to {}", known.name)));
-        }
+    let members = if leads { context.book.members() } else { Vec::new() };
+    if let Some(known) = members.iter().find(|known| known.node != node && known.name == name) {
+        return Err(Status::invalid_argument(format!("node name {name:?} belongs to node id {}", known.node)));
     }
+    let member = wire::MemberAddress { node, name, peer, api, etcd, http, moved: false };
+    check_addresses(&member, &members).map_err(Status::invalid_argument)?;
     let is_placed = context.table.borrow().as_ref().is_some_and(|table| table.nodes().contains_key(&NodeId(node)));
     if leads && is_placed && context.book.members().iter().all(|known| known.node != node) {
         return Err(Status::invalid_argument(format!(
             "node id {node} belongs to a removed node that is not replaced yet"
         )));
     }
-    let address = address_bytes(&wire::MemberAddress { node, name, peer, api });
+    let address = address_bytes(&member);
     // With several groups, the controller decides which nodes vote.
     let promote = !learner_only && context.handles.len() == 1;
     change(context, Change::Add { node: NodeId(node), address, promote }).await

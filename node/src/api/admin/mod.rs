@@ -211,10 +211,10 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::AddMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
-        let wire::AddMemberRequest { node, name, peer, api, learner_only } = request.get_ref().clone();
+        let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request.get_ref().clone();
         // The entry is written before the request is checked.
-        let [name, peer, api] = [name, peer, api].map(|text| format!("{text:.300}"));
-        let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api });
+        let [name, peer, api, etcd, http] = [name, peer, api, etcd, http].map(|text| format!("{text:.300}"));
+        let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
         let record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));
         let begun = record.around(&self.context, membership::add(&self.context, request.into_inner())).await?;
         record.move_to_log(&self.context).await;

@@ -108,11 +108,20 @@ pub(super) async fn propose<T>(
     (op, audit): (Op, Audit),
     answer: impl FnOnce(Applied<Reply>) -> Result<T, Status>,
 ) -> Result<T, Status> {
-    let mut record = Record::of(context, caller, audit, Vec::new());
+    answer(propose_recorded(context, caller, op, Record::of(context, caller, audit, Vec::new())).await?)
+}
+
+/// As [`propose`], with a ready entry for the audit log.
+pub(super) async fn propose_recorded(
+    context: &NodeContext,
+    caller: &Caller,
+    op: Op,
+    mut record: Record,
+) -> Result<Applied<Reply>, Status> {
     let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
     let call = Call::begin(context, caller, proposal.op.weight_bytes(), Some(record))?;
     let applied = async { context.handle.request(proposal).await.map_err(|error| refused(context, &error)) };
-    answer(call.run(context, applied, audited::outcome).await?)
+    call.run(context, applied, audited::outcome).await
 }
 
 /// Waits for an answer of the replica, as one step of a call or for the node itself.

@@ -26,8 +26,7 @@ impl Store {
         let url = |address: &str| format!("{scheme}://{address}");
         let member = |known: raftdeck_shared::wire::MemberAddress| {
             // A node without a port for clients of etcd serves them on its api port, except over HTTP/1.1.
-            let entry = self.context.cluster.by_id(NodeId(known.node));
-            let client = entry.and_then(|entry| entry.etcd.as_ref()).map_or(known.api, ToString::to_string);
+            let client = if known.etcd.is_empty() { known.api } else { known.etcd };
             pb::Member {
                 id: known.node,
                 name: known.name,

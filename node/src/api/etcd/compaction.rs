@@ -47,13 +47,14 @@ pub(super) async fn turn_pieces_on(store: Store) {
 
 /// Ends with the node.
 pub(super) async fn run(store: Store) {
-    let settings = store.context.cluster.keys;
-    let mut ages = Ages { keep_for: Duration::from_secs(settings.keep_for_s.into()), seen: VecDeque::new() };
+    let mut ages = Ages { keep_for: Duration::ZERO, seen: VecDeque::new() };
     let mut clock = interval(LOOKED_AT_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_full = false;
     loop {
         let now = clock.tick().await.max(Instant::now());
+        let settings = store.context.effective_file().keys;
+        ages.keep_for = Duration::from_secs(settings.keep_for_s.into());
         let aged = ages.note(now, store.revision());
         if !store.leads() {
             continue;

@@ -418,7 +418,7 @@ impl Store {
 
     /// Why the store takes no more keys, if it does not.
     pub(super) async fn full(&self) -> Result<Option<String>, Status> {
-        let bytes_max = self.context.cluster.keys.store_bytes();
+        let bytes_max = self.context.effective_file().keys.store_bytes();
         let query = self.handle().query(move |replica, _| {
             let grant = Op::Grant { lease: LeaseId::NONE, ttl_s: 1 };
             (replica.machine().service().keys.full(bytes_max), replica.lacks_memory(&grant.into(), || 0))

@@ -18,6 +18,8 @@ use std::time::Duration;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{client::Credentials, wire};
 
+use crate::runtime::config::SharedConfig;
+
 pub use self::{
     links::Links,
     peer_queues::Outbox,
@@ -45,6 +47,7 @@ pub struct Me {
     /// Of the data directory.
     pub storage_id: String,
     pub address: wire::MemberAddress,
+    pub config: SharedConfig,
     pub credentials: Credentials,
     /// Time for a peer to answer in each step of a connection.
     pub answer_within: Duration,

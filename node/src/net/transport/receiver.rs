@@ -34,6 +34,7 @@ use crate::{
     access::{Caller, Gate, Principal, Tls},
     handle::Handle,
     net::listener::{self, Services},
+    runtime::config::SharedConfig,
 };
 
 /// Most streams whose peer has not sent its hello. The oldest makes room for a new one, so that such streams never take
@@ -109,6 +110,8 @@ impl Peer for Receiver {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
         };
         let from = self.check(&hello, &caller)?;
+        let config = self.me.config.clone();
+        config.send_modify(|config| config.heard(from, hello.config.clone()));
         for handle in &*self.handles {
             handle.hello_read(from, hello.log_format, hello.state_bytes_max).await;
         }
@@ -122,7 +125,7 @@ impl Peer for Receiver {
         let (alive, gone) = tokio::sync::mpsc::channel(1);
         let (links, handles, me) = (Arc::clone(&self.links), Arc::clone(&self.handles), self.me.node);
         tokio::spawn(async move {
-            if let Err(why) = read(frames, (from, storage, me), &links, &handles).await {
+            if let Err(why) = read(frames, (from, storage, me), &links, &handles, &config).await {
                 debug!("stream of {from} ended: {why}");
             }
             drop(alive);
@@ -163,7 +166,7 @@ impl Receiver {
 
 /// Whether an address is valid; messages of a node without one are still accepted.
 fn is_address(says: &wire::MemberAddress) -> bool {
-    check_name("node name", &says.name).is_ok() && check_address(&says.peer).is_ok() && check_address(&says.api).is_ok()
+    check_name("node name", &says.name).is_ok() && says.ports().all(|(_, address)| check_address(address).is_ok())
 }
 
 /// Passes one peer's messages to the replicas. If a replica is slow, the stream waits, and with it the peer's queue.
@@ -172,12 +175,18 @@ async fn read(
     (from, storage, me): (NodeId, StorageId, NodeId),
     links: &Links,
     handles: &[Handle],
+    config: &SharedConfig,
 ) -> Result<(), Status> {
     // The other stream of this peer may have said something else.
     let mut low_disk = Some(DiskSpace::default());
     while let Some(frame) = frames.message().await? {
-        let Some(Frame::Batch(batch)) = frame.frame else {
-            return Err(Status::invalid_argument("expected a batch of messages"));
+        let batch = match frame.frame {
+            Some(Frame::Batch(batch)) => batch,
+            Some(Frame::Hello(wire::Hello { config: Some(report), .. })) => {
+                config.send_modify(|config| config.heard(from, Some(report)));
+                continue;
+            }
+            _ => return Err(Status::invalid_argument("expected a batch of messages")),
         };
         if links.faults.stops(Way::In, from, batch.messages.len()) {
             continue;

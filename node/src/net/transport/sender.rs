@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::{StreamExt as _, stream};
 use raftdeck_host::{
     address_book::AddressBook,
     clock::wall_ms,
@@ -12,15 +13,15 @@ use raftdeck_host::{
 };
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::NodeId;
+use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
     client::{Credentials, Dial, NotConnected},
     wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
 };
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::debug;
 
@@ -109,16 +110,56 @@ pub(super) async fn run_chunks(
 /// the end of the answers shows that the peer is gone.
 type Open = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
 
-/// Opens a stream to the peer's current address, and checks the node at its other end.
+/// Opens a stream to the first of the peer's addresses at which it answers. The error is that of the preferred one.
 async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotConnected> {
-    let address =
-        book.find(peer).ok_or_else(|| NotConnected::new(ProblemCause::Unspecified, "its address is unknown"))?;
+    let mut failure = None;
+    for address in book.peer_addresses(peer) {
+        match connect_to(me, peer, &address, book).await {
+            Ok(open) => return Ok(open),
+            Err(why) => failure = failure.or(Some(why)),
+        }
+    }
+    Err(failure.unwrap_or_else(|| NotConnected::new(ProblemCause::Unspecified, "its address is unknown")))
+}
+
+/// The frames of one stream: those of its queue, and a further hello whenever this node has something new to report. A peer of an
+/// older release closes the stream at such a hello, and gets a new one.
+struct Outgoing {
+    queue: mpsc::Receiver<wire::PeerFrame>,
+    config: watch::Receiver<ConfigSources>,
+    reported: wire::NodeConfig,
+}
+
+impl Outgoing {
+    async fn next_frame(mut self) -> Option<(wire::PeerFrame, Outgoing)> {
+        loop {
+            // The queue comes first, because it begins with the first hello.
+            tokio::select! {
+                biased;
+                queued = self.queue.recv() => return Some((queued?, self)),
+                Ok(()) = self.config.changed() => {}
+            }
+            let report = self.config.borrow_and_update().report();
+            if report != self.reported {
+                self.reported.clone_from(&report);
+                let hello = wire::Hello { config: Some(report), ..Default::default() };
+                return Some((frame(Frame::Hello(hello)), self));
+            }
+        }
+    }
+}
+
+/// Opens a stream, and checks the node at its other end.
+async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) -> Result<Open, NotConnected> {
     let dial = Dial::within(me.answer_within).to(peer, book.is_remote_allowed());
-    let (channel, round_trip) = me.credentials.connect(&address.peer, dial).await?;
+    let (channel, round_trip) = me.credentials.connect(address, dial).await?;
     let mut client =
         PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
-    let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
+    let (frames, queue) = mpsc::channel(FRAMES_WAITING_MAX);
+    let config = me.config.subscribe();
+    let reported = config.borrow().report();
     let hello = wire::Hello {
+        config: Some(reported.clone()),
         log_format: LogFormat::NEWEST.0,
         groups: me.groups,
         state_bytes_max: me.state_bytes_max,
@@ -130,9 +171,10 @@ async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotC
         sender: Some(me.address.clone()),
     };
     frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
+    let outgoing = stream::unfold(Outgoing { queue, config, reported }, Outgoing::next_frame).fuse();
     let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
     let opening = async {
-        let mut answers = client.exchange(ReceiverStream::new(outgoing)).await?.into_inner();
+        let mut answers = client.exchange(outgoing).await?.into_inner();
         Ok((answers.message().await?, answers))
     };
     let has_tls = !matches!(me.credentials, Credentials::None);

@@ -48,7 +48,7 @@ impl AsEtcd {
             ]
         });
         let ([bytes, memory, keys, leases, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
-        let quota = context.cluster.keys.store_bytes().min(memory);
+        let quota = context.effective_file().keys.store_bytes().min(memory);
         let numbers = vec![
             (Gauge, "etcd_server_has_leader", "Whether the node knows a leader", (status.leader != 0).into()),
             (Gauge, "etcd_server_is_leader", "Whether the node leads", (status.leader == status.node).into()),

@@ -172,6 +172,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
         name: format!("n{node}"),
         peer: "127.0.0.1:1".into(),
         api: api.into(),
+        ..Default::default()
     };
     let known = vec![address(2, "127.0.0.1:7102"), address(6, "127.0.0.1:7106")];
     let status_of = |id, known: &[wire::MemberAddress]| {

@@ -60,6 +60,7 @@ impl View {
     /// As [`View::gather`], with so much time for a node to answer.
     pub async fn gather_within(target: &Target, within: Duration) -> View {
         let mut view = ask_all(target, &target.members, within).await;
+        view.ask_moved(target, within).await;
         let later = ask_all(target, &view.later_members(), within).await;
         view.rows.extend(later.rows);
         view.unreached.extend(later.unreached);
@@ -70,6 +71,25 @@ impl View {
     pub async fn complete(target: Target) -> Target {
         let view = View::gather(&target).await;
         Target { members: view.rows.into_iter().map(|row| row.member).collect(), ..target }
+    }
+
+    /// Asks silent members again if they have moved since the cluster file was written.
+    async fn ask_moved(&mut self, target: &Target, within: Duration) {
+        let mut members = Vec::from_iter(self.rows.iter().map(|row| row.member.clone()));
+        let known = Vec::from_iter(self.newest().into_iter().flat_map(|status| &status.known));
+        for (member, row) in members.iter_mut().zip(&self.rows) {
+            let moved = known.iter().find(|known| known.moved && Some(known.node) == member.id);
+            if let Some(moved) = moved
+                && row.status.is_none()
+                && moved.api != member.api
+            {
+                *member = Member::of_address(moved);
+            }
+        }
+        // The others are asked again too, because their links to a node with a closed port were taken for down.
+        if members != target.members {
+            *self = ask_all(target, &members, within).await;
+        }
     }
 
     /// The members that were not asked yet.

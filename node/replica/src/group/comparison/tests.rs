@@ -156,6 +156,8 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         machine.apply(machine.applied() + 1, &Command::of(0, Op::Audited(Box::new(audited)), None));
     }
 
+    let settings = raftdeck_placement::ConfigChange::Settings("s".into());
+    machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Configure(settings), None));
     for op in operations_of_teams() {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }

@@ -174,7 +174,11 @@ impl Leader {
                     encode(&raftdeck_jobs::Kept::default(), 64)
                 }
                 Inquiry::Kept { surplus } => {
-                    encode(&self.group.read_state_db(move |conn, store| store.kept(conn, surplus)).await?, 64)
+                    let rules = self.group.context.config.borrow().retention();
+                    let kept = self
+                        .group
+                        .read_state_db(move |conn, store| store.with_retention(rules.clone()).kept(conn, surplus));
+                    encode(&kept.await?, 64)
                 }
                 Inquiry::Trim(trim) => encode(&self.group.propose_own(Op::Trim(trim)).await.map(drop)?, 8),
                 Inquiry::JoinSession(session) => {
@@ -220,12 +224,12 @@ impl Leader {
         };
         let (parents, has_lock) =
             checked.map(|checked| (checked.parents.states, checked.lock.is_some())).unwrap_or_default();
-        let cluster = self.group.context.cluster.clone();
+        let guard = self.group.context.config.borrow().guard();
         self.group
             .read_machine(move |machine| {
                 let state = machine.service();
                 let at = At { index: machine.applied(), now_ms: machine.now_ms() };
-                let is_known = |handler: &str| cluster.knows_handler(handler) || state.jobs.has_handler(handler);
+                let is_known = |handler: &str| guard.declares(handler) || state.jobs.has_handler(handler);
                 let is_session = |is: fn(&Machine, SessionCall) -> bool| proposal.session.map(|call| is(machine, call));
                 let idle_ms = proposal.session.and_then(|call| machine.idle_ms(call.session));
                 match &proposal.op {

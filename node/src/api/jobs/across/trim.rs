@@ -16,23 +16,23 @@ use crate::api::jobs::{group::Group, lookups::OTHER_GROUP_MAX};
 const EVERY: Duration = Duration::from_secs(2);
 
 pub(super) fn counts_for_cluster(group: &Group) -> bool {
-    group.context.retention_scope == RetentionScope::Cluster
+    group.context.config.borrow().settings().retention_scope() == RetentionScope::Cluster
 }
 
 /// Ends with the node.
 pub(crate) async fn trim_forever(forwarder: Forwarder) {
     let first = forwarder.router.first();
-    if !counts_for_cluster(first) {
-        return; // The storage of each group holds it to the limit.
-    }
     let mut needs_warning = first.context.cluster.jobs.keep_finished_per.is_none();
     let mut replica_state = first.handle().replica_state();
-    let keep = first.context.cluster.jobs.keep_finished;
     let groups = GroupSet::all(forwarder.router.count());
     while replica_state.has_changed().is_ok()
         && replica_state.wait_for(|replica_state| replica_state.leads).await.is_ok()
     {
         sleep(EVERY).await;
+        if !counts_for_cluster(first) {
+            continue; // The storage of each group holds it to the limit.
+        }
+        let keep = first.context.config.borrow().retention().keep_finished;
         let asked = Trim::surplus(&kept_in(&forwarder, groups, 0).await, keep);
         if asked == 0 {
             continue;

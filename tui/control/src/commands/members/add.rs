@@ -179,7 +179,10 @@ impl Add {
             let how = "its cluster file must say `joins = true` for it";
             return Err(format!("{name} leads a cluster of its own: {how}").into());
         }
-        Ok(AddMemberRequest { node: status.node, name, peer, api, learner_only: self.learner })
+        // Its other addresses are those of its own file.
+        let own = status.known.iter().find(|known| known.node == status.node);
+        let wire::MemberAddress { etcd, http, .. } = own.cloned().unwrap_or_default();
+        Ok(AddMemberRequest { node: status.node, name, peer, api, learner_only: self.learner, etcd, http })
     }
 }
 
@@ -219,9 +222,8 @@ impl OwnNode {
     }
 
     fn request(&self, learner_only: bool) -> AddMemberRequest {
-        let NodeEntry { id, name, peer, api, .. } = &self.node;
-        let (peer, api) = (peer.to_string(), api.to_string());
-        AddMemberRequest { node: id.0, name: name.clone(), peer, api, learner_only }
+        let wire::MemberAddress { node, name, peer, api, etcd, http, .. } = wire::MemberAddress::from(&self.node);
+        AddMemberRequest { node, name, peer, api, learner_only, etcd, http }
     }
 
     /// Removes every trace of a new node that did not become a member.

@@ -1,0 +1,57 @@
+//! What administrators have set for the whole cluster: its settings, and the addresses of members. Only group 1 has them.
+
+use std::{collections::BTreeMap, fmt};
+
+use raftdeck_raft::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The leader checks the values before it proposes them. They are opaque here, so that they replay under any later limits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredConfig {
+    /// How often settings were applied.
+    pub version: u64,
+    /// The settings as TOML; empty in version 0.
+    pub settings: String,
+    /// Each is encoded like an address in a membership.
+    pub addresses: BTreeMap<NodeId, Vec<u8>>,
+}
+
+impl raftdeck_machine::Table for StoredConfig {
+    const NAME: &'static str = "cluster_config";
+    type Key = u64;
+    type Value = StoredConfig;
+}
+
+/// The position of a variant is its number in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigChange {
+    Settings(String),
+    Addresses(NodeId, Vec<u8>),
+    /// A restored cluster keeps the settings, but has other machines.
+    ForgetAddresses,
+}
+
+impl StoredConfig {
+    pub(crate) fn apply(&mut self, change: ConfigChange) {
+        match change {
+            ConfigChange::Settings(settings) => {
+                self.version += 1;
+                self.settings = settings;
+            }
+            ConfigChange::Addresses(node, addresses) => {
+                self.addresses.insert(node, addresses);
+            }
+            ConfigChange::ForgetAddresses => self.addresses.clear(),
+        }
+    }
+}
+
+impl fmt::Display for ConfigChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ConfigChange::Settings(_) => f.write_str("apply settings"),
+            ConfigChange::Addresses(node, _) => write!(f, "change the addresses of {node}"),
+            ConfigChange::ForgetAddresses => f.write_str("forget the addresses"),
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The invariant that a replica has the settings and the addresses that were committed last, also after a restart or a snapshot.
+
+use std::collections::BTreeMap;
+
+use raftdeck_placement::ConfigChange;
+use raftdeck_raft::{Entry, EntryKind, NodeId};
+use raftdeck_replica::group::{Command, Op, Replica};
+
+use crate::Violation;
+
+/// The last change of each committed entry that has one, by index.
+#[derive(Debug, Default)]
+pub(super) struct Expected(BTreeMap<u64, ConfigChange>);
+
+impl Expected {
+    pub(super) fn committed(&mut self, entry: &Entry) {
+        let EntryKind::Command(bytes) = &entry.kind else { return };
+        for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
+            if let Op::Placement(op) = call.op.bare()
+                && let raftdeck_placement::Op::Configure(change) = &**op
+            {
+                self.0.insert(entry.index.0, change.clone());
+            }
+        }
+    }
+
+    pub(super) fn check(&self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
+        let machine = replica.machine();
+        let Some((&index, change)) = self.0.range(..=machine.applied()).next_back() else { return Ok(()) };
+        let config = machine.service().placement.config();
+        let holds = match change {
+            ConfigChange::Settings(settings) => config.settings == *settings,
+            ConfigChange::Addresses(member, addresses) => config.addresses.get(member) == Some(addresses),
+            ConfigChange::ForgetAddresses => config.addresses.is_empty(),
+        };
+        if holds { Ok(()) } else { Err(Violation::ConfigLost { node, index }) }
+    }
+}

@@ -1,0 +1,49 @@
+//! Words the problems of a node whose cluster file differs from the log, or from the files of the other members.
+
+use raftdeck_diagnosis::Kind;
+use raftdeck_replica::config::Reference;
+use raftdeck_shared::wire::{MemberAddress, Problem};
+
+use crate::context::NodeContext;
+
+const LISTED_MAX: usize = 3;
+
+pub(super) fn problems(context: &NodeContext) -> Vec<Problem> {
+    let NodeContext { node, book, .. } = context;
+    let mut problems = Vec::new();
+    if !book.may_be_member(*node) {
+        return problems;
+    }
+    let config = context.config.borrow();
+    if let Some((reference, differences)) = config.deviation() {
+        let other = match reference {
+            Reference::Log => "the cluster".to_owned(),
+            Reference::FileOf(peer) => book.name_of(peer),
+        };
+        let values =
+            differences.iter().map(|one| format!("{} = {} ({other} has {})", one.setting, one.file, one.cluster));
+        problems.push(Kind::SettingsDiffer.problem(node.0, format!("its file has {}", list(values.collect()))));
+    }
+    let missing = Vec::from_iter(config.missing_handlers().into_iter().map(str::to_owned));
+    if !missing.is_empty() {
+        let detail = format!("its file lacks handlers that other nodes have: {}", list(missing));
+        problems.push(Kind::HandlersDiffer.problem(node.0, detail));
+    }
+    if let Some(moved) = book.moved(*node)
+        && let Some(own) = context.cluster.by_id(*node).map(MemberAddress::from)
+        && own.ports().ne(moved.ports())
+    {
+        let detail = format!("it runs with {}; the cluster has {}", own.describe_ports(), moved.describe_ports());
+        problems.push(Kind::AddressesDiffer.problem(node.0, detail));
+    }
+    problems
+}
+
+fn list(mut items: Vec<String>) -> String {
+    if items.len() > LISTED_MAX {
+        let more = items.len() - LISTED_MAX;
+        items.truncate(LISTED_MAX);
+        items.push(format!("and {more} more"));
+    }
+    items.join(", ")
+}

@@ -1,0 +1,46 @@
+//! Reads and changes the settings of the cluster and the addresses of its members.
+
+use std::time::Duration;
+
+use super::{Client, ClientError, attempts::Repeat};
+use crate::wire::{
+    ApplyConfigRequest, ChangeReply, GetConfigReply, GetConfigRequest, MemberAddress, SetAddressesRequest,
+    configuration_client::ConfigurationClient,
+};
+
+impl Client {
+    /// Reads the settings in effect, and what the file of each member says.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn config(&self, timeout: Duration) -> Result<GetConfigReply, ClientError> {
+        let get = |channel, request| async move { ConfigurationClient::new(channel).get_config(request).await };
+        self.ask(timeout, Repeat::Allowed, GetConfigRequest {}, get).await
+    }
+
+    /// Replaces the settings of the cluster.
+    ///
+    /// # Errors
+    /// After [`ClientError::Unknown`], the call can be repeated.
+    pub async fn apply_config(
+        &self,
+        request: ApplyConfigRequest,
+        timeout: Duration,
+    ) -> Result<ChangeReply, ClientError> {
+        let apply = |channel, request| async move { ConfigurationClient::new(channel).apply_config(request).await };
+        self.ask(timeout, Repeat::Forbidden, request, apply).await
+    }
+
+    /// Changes addresses of a member, and returns all that it has now.
+    ///
+    /// # Errors
+    /// After [`ClientError::Unknown`], the call can be repeated.
+    pub async fn set_addresses(
+        &self,
+        request: SetAddressesRequest,
+        timeout: Duration,
+    ) -> Result<MemberAddress, ClientError> {
+        let set = |channel, request| async move { ConfigurationClient::new(channel).set_addresses(request).await };
+        self.ask(timeout, Repeat::Forbidden, request, set).await
+    }
+}

@@ -1,0 +1,160 @@
+//! The settings that belong to the cluster and not to a machine: those by which nodes delete, refuse or move data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterFile, JobSettings, KeySettings, RetentionScope};
+
+/// The part of a cluster file that `config apply` puts into the log. The log has it as TOML, so a new field needs a default.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ClusterSettings {
+    pub jobs: JobSettings,
+    keys: Keys,
+    groups: Groups,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Keys {
+    keep_changes: u64,
+    keep_for_s: u32,
+    store_mb: u64,
+    celery_percent: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Groups {
+    replace_after_s: u32,
+}
+
+/// A setting with two values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SettingDifference {
+    pub setting: String,
+    pub cluster: String,
+    pub file: String,
+}
+
+impl ClusterSettings {
+    /// Takes them from a file. `scope` applies if the file has no `keep_finished_per`.
+    #[must_use]
+    pub fn of(file: &ClusterFile, scope: RetentionScope) -> ClusterSettings {
+        let KeySettings { keep_changes, keep_for_s, store_mb, celery_percent, .. } = file.keys;
+        let mut jobs = file.jobs.clone();
+        jobs.keep_finished_per.get_or_insert(scope);
+        ClusterSettings {
+            jobs,
+            keys: Keys { keep_changes, keep_for_s, store_mb, celery_percent },
+            groups: Groups { replace_after_s: file.groups.replace_after_s },
+        }
+    }
+
+    /// Reads what [`ClusterSettings::to_toml`] writes.
+    ///
+    /// # Errors
+    /// A setting is unknown, missing or out of range.
+    pub fn parse(text: &str) -> Result<ClusterSettings, String> {
+        let settings =
+            toml::from_str::<ClusterSettings>(text).map_err(|error| error.message().trim().replace('\n', ", "))?;
+        settings.laid_over(&ClusterFile::default()).mistake_in_settings().map_or(Ok(settings), Err)
+    }
+
+    #[must_use]
+    pub fn to_toml(&self) -> String {
+        toml::to_string(self).expect("settings have no value that TOML cannot hold")
+    }
+
+    /// Returns the file with these settings in place of its own.
+    #[must_use]
+    pub fn laid_over(&self, file: &ClusterFile) -> ClusterFile {
+        let Keys { keep_changes, keep_for_s, store_mb, celery_percent } = self.keys;
+        let mut file = file.clone();
+        file.jobs.clone_from(&self.jobs);
+        file.keys = KeySettings { keep_changes, keep_for_s, store_mb, celery_percent, ..file.keys };
+        file.groups.replace_after_s = self.groups.replace_after_s;
+        file
+    }
+
+    #[must_use]
+    pub fn retention_scope(&self) -> RetentionScope {
+        self.jobs.keep_finished_per.unwrap_or(RetentionScope::Cluster)
+    }
+
+    /// Lists the values by their full names, such as `jobs.keep_finished`. A queue has the values that it inherits, too.
+    #[must_use]
+    pub fn values(&self) -> BTreeMap<String, String> {
+        let ClusterSettings { jobs, keys, groups } = self;
+        let scope = if self.retention_scope() == RetentionScope::Group { "group" } else { "cluster" };
+        let general = [
+            ("jobs.keep_finished", jobs.keep_finished.to_string()),
+            ("jobs.keep_finished_days", jobs.keep_finished_days.to_string()),
+            ("jobs.keep_finished_per", scope.to_owned()),
+            ("keys.keep_changes", keys.keep_changes.to_string()),
+            ("keys.keep_for_s", keys.keep_for_s.to_string()),
+            ("keys.store_mb", keys.store_mb.to_string()),
+            ("keys.celery_percent", keys.celery_percent.to_string()),
+            ("groups.replace_after_s", groups.replace_after_s.to_string()),
+        ];
+        let mut values = BTreeMap::from(general.map(|(name, value)| (name.to_owned(), value)));
+        for (name, queue) in &jobs.queues {
+            let count = queue.keep_finished.unwrap_or(jobs.keep_finished);
+            let days = queue.keep_finished_days.unwrap_or(jobs.keep_finished_days);
+            values.insert(format!("jobs.queues.{name}.keep_finished"), count.to_string());
+            values.insert(format!("jobs.queues.{name}.keep_finished_days"), days.to_string());
+        }
+        values
+    }
+
+    /// Compares the settings of the cluster with those of a file.
+    #[must_use]
+    pub fn differences(&self, file: &ClusterSettings) -> Vec<SettingDifference> {
+        let of_cluster = self.values();
+        let of_file = file.values();
+        let shown = |value: Option<&String>| value.map_or("unset", String::as_str).to_owned();
+        let names: BTreeSet<&String> = of_cluster.keys().chain(of_file.keys()).collect();
+        let all = names.into_iter().map(|name| SettingDifference {
+            setting: name.clone(),
+            cluster: shown(of_cluster.get(name)),
+            file: shown(of_file.get(name)),
+        });
+        all.filter(|values| values.cluster != values.file).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+
+    use super::*;
+    use crate::cluster::QueueSettings;
+
+    fn defaults() -> ClusterSettings {
+        ClusterSettings::of(&ClusterFile::default(), RetentionScope::Cluster)
+    }
+
+    #[test]
+    fn settings_have_the_limits_of_the_file_and_cannot_define_a_program() {
+        let text = defaults().to_toml();
+        let refusal = |text: &str| ClusterSettings::parse(text).unwrap_err();
+        assert!(refusal(&format!("{text}[handlers.x]\ncommand = ['true']")).contains("handlers"));
+        assert!(refusal(&text.replace("store_mb = 2147", "store_mb = 0")).contains("store_mb from 1"));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), ..ProptestConfig::with_cases(64) })]
+
+        #[test]
+        fn settings_are_read_back_and_other_text_is_refused(days in proptest::option::of(1..u32::MAX), queue in "[a-z]{1,8}", other in "\\PC{0,30}") {
+            let mut settings = defaults();
+            settings.jobs.queues.insert(queue, QueueSettings { keep_finished: None, keep_finished_days: days });
+            prop_assert_eq!(defaults().differences(&settings).len(), 2);
+            prop_assert_eq!(ClusterSettings::parse(&settings.to_toml()), Ok(settings));
+            prop_assert!(ClusterSettings::parse(&other).is_err());
+        }
+    }
+}

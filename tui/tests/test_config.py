@@ -1,0 +1,82 @@
+"""`raftdeck config` on real nodes."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from local_cluster import Cluster, until
+
+
+def edited(cluster: Cluster, old: str, new: str) -> Path:
+    text = (cluster.folder / "cluster.toml").read_text()
+    assert old in text
+    copy = cluster.folder / "edited.toml"
+    copy.write_text(text.replace(old, new))
+    return copy
+
+
+def restart_with(cluster: Cluster, node: str, file: Path) -> None:
+    cluster.run("kill", node)
+    cluster.spawn(node, ["--cluster", file, "--node", node, "--data", cluster.folder / node])
+
+
+def lead(cluster: Cluster, node: str) -> None:
+    until(lambda: cluster.call("transfer", node).returncode == 0 or cluster.status().get("leader") == node)
+
+
+@pytest.mark.parametrize("groups", ["1", "3"])
+def test_applied_retention_takes_effect_and_is_restored(own_cluster: Cluster, tmp_path: Path, groups: str) -> None:
+    cluster = own_cluster.up("--nodes", "3", "--groups", groups)
+    jobs = [str(cluster.json("submit", "echo", "x", "--wait")["id"]) for _ in range(3)]
+    file = edited(cluster, "keep_finished = 1000000", "keep_finished = 1")
+    change = [{"setting": "jobs.keep_finished", "cluster": "1000000", "file": "1"}]
+    assert cluster.json("config", "diff", file)["differences"] == change
+    assert cluster.json("config", "apply", file)["differences"] == change
+    until(lambda: cluster.call("job", jobs[0]).returncode == 1)
+    assert cluster.json("job", jobs[-1])["state"] == "completed"
+    assert "apply settings (jobs.keep_finished=1)" in cluster.run("audit")
+
+    cluster.run("config", "address", "n1", "--http", "127.0.0.1:1")
+    cluster.run("backup", tmp_path / "backup")
+    with Cluster(tmp_path / "restored") as restored:
+        restored.run("restore", tmp_path / "backup")
+        shown = restored.up().json("config", "show")
+        assert shown["version"] == 1
+        assert {"setting": "jobs.keep_finished", "value": "1"} in shown["settings"]
+        assert shown["members"][0]["http"] != "127.0.0.1:1"
+
+
+def test_files_that_differ_are_reported_and_any_handler_is_accepted(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "3")
+    file = edited(cluster, "keep_finished_days = 7", "keep_finished_days = 8")
+    file.write_text(file.read_text() + '\n[handlers.only_n3]\ncommand = ["cat"]\n')
+    restart_with(cluster, "n3", file)
+
+    def differing() -> set[tuple[str, str]]:
+        problems = cluster.status().get("problems", [])
+        return {(problem["node"], problem["cause"]) for problem in problems if problem["cause"].endswith("_differ")}
+
+    until(lambda: differing() == {("n1", "handlers_differ"), ("n2", "handlers_differ"), ("n3", "settings_differ")})
+    lead(cluster, "n1")
+    cluster.run("submit", "only_n3", "x", "--wait")
+
+
+def test_a_moved_node_is_found_by_nodes_with_old_files(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "3")
+
+    def members() -> Any:
+        return cluster.json("config", "show")["members"]
+
+    first, _, third = members()
+    assert "belongs to n1" in cluster.call("config", "address", "n3", "--peer", first["peer"]).stderr
+    # The two ports change places, so both old addresses are wrong and no free port is needed.
+    api, peer = third["api"], third["peer"]
+    file = edited(cluster, f'api = "{api}"\npeer = "{peer}"', f'api = "{peer}"\npeer = "{api}"')
+    cluster.run("config", "address", "n3", "--api", peer, "--peer", api)
+    restart_with(cluster, "n3", file)
+    lead(cluster, "n3")
+    cluster.run("kill", "n1", "--hard")
+    cluster.run("kill", "n2", "--hard")
+    cluster.spawn("n1", ["--cluster", cluster.folder / "cluster.toml", "--node", "n1", "--data", cluster.folder / "n1"])
+    until(lambda: cluster.status().get("can_commit"))
+    assert members()[2]["peer"] == api
