@@ -101,14 +101,16 @@ fn limit_under(root: &Path) -> Option<u64> {
     let group = groups.lines().filter_map(|line| {
         let (_, group) = line.split_once(':')?;
         let (controllers, path) = group.split_once(':')?;
-        let (folder, file) = match controllers {
-            "" => ("", "memory.max"),
-            "memory" => ("/memory", "memory.limit_in_bytes"),
+        // Above `memory.high`, the kernel throttles a process.
+        let (folder, files) = match controllers {
+            "" => ("", &["memory.max", "memory.high"][..]),
+            "memory" => ("/memory", &["memory.limit_in_bytes"][..]),
             _ => return None,
         };
-        let groups =
-            Path::new(path).ancestors().map(|group| format!("sys/fs/cgroup{folder}{}/{file}", group.display()));
-        groups.filter_map(|file| number(&read(&file))).min()
+        let paths = Path::new(path)
+            .ancestors()
+            .flat_map(|group| files.iter().map(move |file| format!("sys/fs/cgroup{folder}{}/{file}", group.display())));
+        paths.filter_map(|path| number(&read(&path))).min()
     });
     group.chain(bytes_in(&info, "MemTotal:")).chain(address_space.and_then(number)).min()
 }
@@ -201,6 +203,8 @@ mod tests {
         assert_eq!(limit_under(root.path()), Some(9_000_000));
         write("sys/fs/cgroup/c/memory.max", "8000000\n");
         assert_eq!(limit_under(root.path()), Some(8_000_000));
+        write("sys/fs/cgroup/c/memory.high", "7500000\n");
+        assert_eq!(limit_under(root.path()), Some(7_500_000));
         write("proc/self/limits", "Max address space         7000000              unlimited            bytes\n");
         assert_eq!(limit_under(root.path()), Some(7_000_000));
     }
