@@ -28,6 +28,7 @@ use crate::{
     handle::{Handle, SharedTable},
     journal::Journal,
     net::transport::Links,
+    reload::Reloader,
 };
 
 /// Time for another node to send its status.
@@ -61,6 +62,10 @@ pub struct NodeContext {
     pub credentials: Credentials,
     /// The number of jobs that this node's executor runs.
     pub executing: Arc<AtomicU64>,
+    pub unavailable_handlers: tokio::sync::watch::Sender<raftdeck_executor::Unavailable>,
+    pub reloader: Arc<Reloader>,
+    /// The leader has confirmed that this node is no longer a member.
+    pub is_removed: tokio::sync::watch::Sender<bool>,
     pub is_stopping: Arc<AtomicBool>,
     /// It stops, and its executor has not ended yet.
     pub finishes_jobs: Arc<AtomicBool>,

@@ -6,6 +6,7 @@
 //! - [`handle`]: how the rest of the process reaches a replica; [`access`]: who calls, and what it may do;
 //! - [`journal`]: the events and figures of the last day;
 //! - [`net`]: listeners, and the transport between nodes;
+//! - [`reload`]: reads the cluster file and the certificates again;
 //! - [`context`]: all of the above in one value; [`status`]: status, health and metrics;
 //! - [`runtime`]: the task that owns a replica; [`api`]: the services;
 //! - [`process`]: the command line, the start and the stop.
@@ -17,5 +18,6 @@ pub mod handle;
 pub mod journal;
 pub mod net;
 pub mod process;
+pub mod reload;
 pub mod runtime;
 pub mod status;

@@ -44,7 +44,7 @@ impl Node {
             ..ClusterFile::default()
         };
         let (stop, stops) = watch::channel(false);
-        let options = Options { cluster, node, data: data.path().to_owned() };
+        let options = Options { source: Default::default(), cluster, node, data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
         let node = Node { api: ports.api(1), stop, task, _data: data, _ports: ports };
         wait_for("an answer", WITHIN, async || {

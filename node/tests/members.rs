@@ -44,7 +44,8 @@ impl Node {
         };
         let data = tempfile::tempdir().unwrap();
         let (stop, stops) = watch::channel(false);
-        let options = Options { cluster, node: entry.clone(), data: data.path().to_owned() };
+        let options =
+            Options { source: Default::default(), cluster, node: entry.clone(), data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
         let node = Node { entry: entry.clone(), stop, task, _data: data };
         wait_for("an answer", wait::WITHIN, async || {

@@ -14,6 +14,24 @@ pub const STILL_HERE_EVERY: std::time::Duration = std::time::Duration::from_mill
 /// The unit of disk space in settings and texts, in bytes.
 pub const MB: u64 = 1_000_000;
 
+impl ReloadReply {
+    /// Says in one line what a reload has done.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let lists = [
+            ("handlers added", &self.added),
+            ("handlers changed", &self.changed),
+            ("handlers removed", &self.removed),
+            ("a restart is needed for", &self.needs_restart),
+        ];
+        let mut text = "reloaded".to_owned();
+        for (title, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+            text += &format!("; {title}: {}", names.join(", "));
+        }
+        crate::plain::plain(&text)
+    }
+}
+
 impl Observation {
     /// The role that the node changed to, if that is what it observed.
     pub fn new_role(&self) -> Option<Role> {

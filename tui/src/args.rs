@@ -9,7 +9,9 @@ use raftdeck_control::{
 };
 
 use crate::{
-    cluster::{audit, cert, doctor, faults, groups, init, logs, members, placement, share, status, up, user, watch},
+    cluster::{
+        audit, cert, doctor, faults, groups, init, logs, members, placement, reload, share, status, up, user, watch,
+    },
     completions, console,
     data::{backup, recover, restore},
     jobs::{limits, list, load, queues, schedule, submit, workers},
@@ -137,6 +139,7 @@ static LATER: &[Verb] = &[
         "recover",
         "Continue a group or a cluster from a surviving node, after most nodes are lost for good",
     ),
+    Verb::of::<reload::Reload>("reload", "Make nodes read their handlers and certificates again, without a restart"),
     Verb::of::<faults::Faults>("faults", "List active and past faults, with their effect"),
     Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),

@@ -6,7 +6,7 @@ use crate::args::Cli;
 
 /// Each command is in one topic. One that is missing here is listed last.
 pub const TOPICS: [(&str, &[&str]); 9] = [
-    ("Cluster", &["demo", "console", "up", "down", "init", "restart", "status", "logs", "watch", "doctor"]),
+    ("Cluster", &["demo", "console", "up", "down", "init", "restart", "reload", "status", "logs", "watch", "doctor"]),
     (
         "Jobs and queues",
         &[

@@ -26,6 +26,11 @@ pub struct NodeSample {
     pub clock_ahead_ms: i64,
     pub certificate_days_left: Option<u64>,
     pub set_aside_bytes: u64,
+    /// Why the last reload has failed.
+    pub reload_error: Option<String>,
+    /// The handlers that cannot run here, each with the reason.
+    pub unavailable_handlers: BTreeMap<String, String>,
+    pub is_removed: bool,
     pub has_faults: bool,
 }
 
@@ -42,8 +47,20 @@ impl NodeSample {
     }
 
     pub fn problems(&self) -> Vec<Problem> {
-        let rules = [low_disk, slow_disk, slow_commits, clock_skew, certificate_expires, set_aside, fault_injected];
-        rules.iter().filter_map(|rule| rule(self)).chain(slow_links(self)).collect()
+        if self.is_removed {
+            return vec![Kind::Removed.problem(self.node, "was removed from the cluster, and has stopped serving")];
+        }
+        let rules = [
+            low_disk,
+            slow_disk,
+            slow_commits,
+            clock_skew,
+            certificate_expires,
+            set_aside,
+            reload_failed,
+            fault_injected,
+        ];
+        rules.iter().filter_map(|rule| rule(self)).chain(slow_links(self)).chain(unavailable_handlers(self)).collect()
     }
 }
 
@@ -86,6 +103,18 @@ fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
         days => format!("certificate expires within {} days", days + 1),
     };
     Some(Kind::CertificateExpires.problem(sample.node, detail))
+}
+
+fn reload_failed(sample: &NodeSample) -> Option<Problem> {
+    let error = sample.reload_error.as_ref()?;
+    Some(Kind::ReloadFailed.problem(sample.node, format!("cannot reload: {error}")))
+}
+
+fn unavailable_handlers(sample: &NodeSample) -> impl Iterator<Item = Problem> {
+    sample.unavailable_handlers.iter().map(|(handler, why)| Problem {
+        handler: handler.clone(),
+        ..Kind::HandlerUnavailable.problem(sample.node, format!("cannot run handler {handler}: {why}"))
+    })
 }
 
 fn set_aside(sample: &NodeSample) -> Option<Problem> {

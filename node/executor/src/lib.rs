@@ -1,4 +1,4 @@
-//! The executor of a node: a [`Worker`] like any other, in the process of the node, for the handlers of the cluster file.
+//! The executor of a node: a [`Worker`] like any other, in the process of the node or alone, for the handlers of the cluster file.
 //!
 //! It has no access to the replica. It claims, renews, acks and fails jobs over the same wire as a worker in another language,
 //! and its leases are checked in the same way. So what is proven about the protocol holds here too, and a node with a damaged
@@ -19,8 +19,10 @@
 //! - A timeout does not end a program that has left its process group (setsid).
 
 mod builtin;
+mod folder;
 mod http;
 mod http_client;
+mod offer;
 mod output;
 mod process;
 mod readiness;
@@ -36,83 +38,81 @@ use std::{
 };
 
 use raftdeck_shared::{
-    client::Client,
-    cluster::{ExecutorSettings, Handler, NodeEntry, Timing},
-    worker::{Job, Options, Worker},
+    client::{Client, ClientError},
+    cluster::{ClusterFile, ExecutorSettings},
+    worker::{Handlers, Options, Worker},
 };
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 use tracing::warn;
 
-use crate::{output::Tail, process::Host};
+use crate::{offer::Offer, process::Host};
 
 pub use self::{
     readiness::{doubt, lack},
     sandbox::unenforceable,
 };
 
-/// Claims and runs jobs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or
-/// until `shutdown` is set once more. The others are ended and given back, within a few seconds whether the cluster answers or not.
-///
-/// External `handlers` are left to other workers. `running` is kept at the number of running jobs. Programs work in folders
-/// below `scratch`; what an earlier run of this node left there is removed.
-pub async fn run(
-    node: NodeEntry,
-    client: Arc<Client>,
-    handlers: BTreeMap<String, Handler>,
-    (settings, timing): (ExecutorSettings, Timing),
-    scratch: PathBuf,
-    running: Arc<AtomicU64>,
-    mut shutdown: watch::Receiver<bool>,
-) {
-    if let Err(error) = process::sweep(&scratch) {
-        warn!("{}: {error}", scratch.display()); // Programs will fail with the same error; built-in handlers will not.
-    }
-    let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max } = settings;
-    let host = Arc::new(Host { scratch, output_bytes_max, stopping: shutdown.clone() });
-    // Only labels need a registration. Without one, an idle cluster writes nothing to its log.
-    let (registers, labels) = (!node.labels.is_empty(), node.labels);
-    let options = Options {
-        queues: Vec::new(),
-        round_robin: false,
-        concurrency,
-        labels,
-        lease_ms,
-        drain: Duration::from_millis(drain_ms),
-        registers,
-        running,
-    };
-    let mut worker = Worker::new(node.name, client, options)
-        .for_timing(&timing)
-        .handle("echo", move |job: Job| async move { Ok(Tail::of(&job.payload, output_bytes_max)) })
-        .handle("fail", builtin::fail)
-        .handle("sleep", builtin::sleep);
-    for (name, handler) in handlers.into_iter().filter(|(_, handler)| !handler.external) {
-        let shared = Arc::new((handler, Arc::clone(&host), OnceCell::new()));
-        if concurrency > 0 {
-            let (name, shared) = (name.clone(), Arc::clone(&shared));
-            tokio::task::spawn_blocking(move || {
-                lack(&shared.0).inspect(|why| warn!("the jobs of handler {name} will fail here: {why}"))
-            });
+/// The handlers that cannot run on this machine, each with the reason.
+pub type Unavailable = BTreeMap<String, String>;
+
+/// Claims and runs the jobs of those handlers that can run on this machine.
+pub struct Executor {
+    pub name: String,
+    pub labels: BTreeMap<String, u32>,
+    /// Whether it tells the cluster its handlers and labels.
+    pub registers: bool,
+    pub client: Arc<Client>,
+    pub settings: ExecutorSettings,
+    /// The executor follows the handlers of this file. It leaves external ones to other workers.
+    pub file: watch::Receiver<Arc<ClusterFile>>,
+    /// While this is false, running jobs go on and no others are claimed.
+    pub may_claim: watch::Receiver<bool>,
+    /// Programs work in folders below this one. What an earlier run has left there is removed.
+    pub scratch: PathBuf,
+    /// The executor keeps this at the number of its running jobs.
+    pub running: Arc<AtomicU64>,
+    /// The executor keeps this up to date.
+    pub unavailable: watch::Sender<Unavailable>,
+}
+
+impl Executor {
+    /// Runs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or until `shutdown` is
+    /// set once more. The others are ended and given back, within a few seconds whether the cluster answers or not.
+    ///
+    /// # Errors
+    /// The cluster has refused the registration.
+    pub async fn run(self, mut shutdown: watch::Receiver<bool>) -> Result<(), ClientError> {
+        let Executor { name, labels, registers, client, settings, file, may_claim, scratch, running, unavailable } =
+            self;
+        if let Err(error) = process::sweep(&scratch) {
+            warn!("{}: {error}", scratch.display());
         }
-        worker = worker.handle_with_cleanup(&name, move |job| {
-            let shared = Arc::clone(&shared);
-            async move {
-                let (handler, host, client) = &*shared;
-                match &handler.url {
-                    Some(url) => http::run((handler, url), client, &job, output_bytes_max).await,
-                    None => process::run(handler, host, &job).await,
-                }
-            }
+        let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max } = settings;
+        let host = Arc::new(Host { scratch, output_bytes_max, stopping: shutdown.clone() });
+        let options = Options {
+            queues: Vec::new(),
+            round_robin: false,
+            concurrency,
+            labels,
+            lease_ms,
+            drain: Duration::from_millis(drain_ms),
+            registers,
+            running,
+        };
+        let timing = file.borrow().timing;
+        let handlers = watch::Sender::new(Handlers::paused());
+        let worker = Worker::new(name, client, options).for_timing(&timing).following(handlers.clone());
+        let offer = Offer { file, may_claim, host, runs_jobs: concurrency > 0, handlers, unavailable };
+        let mut again = shutdown.clone();
+        // A task, so that it sees the first change as soon as the worker does.
+        let hurry = tokio::spawn(async move {
+            drop(again.wait_for(|stop| *stop).await);
+            let _ = again.changed().await;
         });
-    }
-    let mut again = shutdown.clone();
-    // A task, so that it sees the first change as soon as the worker does.
-    let hurry = tokio::spawn(async move {
-        drop(again.wait_for(|stop| *stop).await);
-        let _ = again.changed().await;
-    });
-    if let Err(error) = worker.run_until(async { drop(shutdown.wait_for(|stop| *stop).await) }, hurry).await {
-        warn!("this node runs no jobs: {error}");
-        let _ = shutdown.wait_for(|stop| *stop).await; // The node ends when its executor does.
+        let stopped = async { drop(shutdown.wait_for(|stop| *stop).await) };
+        tokio::select! {
+            ended = worker.run_until(stopped, hurry) => ended,
+            never = offer.keep_current() => match never {},
+        }
     }
 }

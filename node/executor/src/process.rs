@@ -53,6 +53,7 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
+    folder,
     output::Tail,
     sandbox::{self, Account},
 };
@@ -297,12 +298,9 @@ impl Drop for Group {
 pub(super) fn sweep(folder: &Path) -> io::Result<()> {
     let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
     for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(folder))) {
-        let _ = fs::remove_dir_all(left.path()); // The node works without.
+        let _ = folder::remove(&left.path()); // The node works without.
     }
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
+    folder::remove(folder)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
@@ -348,7 +346,8 @@ impl Scratch {
     /// Removes the directory on a blocking thread: there may be many files in it.
     async fn remove(mut self) {
         let path = std::mem::take(&mut self.path);
-        if let Err(error) = tokio::fs::remove_dir_all(&path).await {
+        let removed = path.clone();
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || folder::remove(&removed)).await {
             warn!(path = %path.display(), %error, "cannot remove the working directory of a job");
         }
     }
@@ -358,7 +357,7 @@ impl Drop for Scratch {
     /// Removes the directory of an attempt that was dropped before its end.
     fn drop(&mut self) {
         if !self.path.as_os_str().is_empty() {
-            let _ = fs::remove_dir_all(&self.path);
+            let _ = folder::remove(&self.path);
         }
     }
 }

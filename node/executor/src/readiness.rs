@@ -1,15 +1,41 @@
 //! Finds what a handler lacks on this machine, before a job does.
 
-use std::{env, net::Ipv4Addr, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{
+    env, fs,
+    net::Ipv4Addr,
+    os::unix::fs::{PermissionsExt as _, chown},
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use hyper::Uri;
-use raftdeck_shared::cluster::Handler;
+use raftdeck_shared::{cluster::Handler, system::public_temp_dir};
 
 use crate::{http, http_client, process, sandbox};
 
 /// Says why every job of a handler would fail here.
 pub fn lack(handler: &Handler) -> Option<String> {
-    check_program(handler).and_then(|()| check_url(handler)).err()
+    check_files(handler).and_then(|()| check_user(handler)).and_then(|()| check_authorities(handler)).err()
+}
+
+/// The part of [`lack`] that is cheap enough for each job.
+pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
+    check_program(handler)?;
+    handler.secret_file.as_deref().map(http::read_keys).transpose()?;
+    http::own_headers(handler)?;
+    Ok(())
+}
+
+/// Gives a folder to the user, as each job does. To be root is not enough in a sandbox without capabilities.
+fn check_user(handler: &Handler) -> Result<(), String> {
+    let Some(user) = &handler.user else { return Ok(()) };
+    let account = sandbox::Account::find(user)?;
+    let parent = public_temp_dir();
+    let probe = parent.join(format!("raftdeck-probe-{}", uuid::Uuid::new_v4().simple()));
+    fs::create_dir(&probe).map_err(|error| format!("user {user:?} needs a folder in {}: {error}", parent.display()))?;
+    let given = chown(&probe, Some(account.uid), Some(account.gid));
+    let _ = fs::remove_dir(&probe); // An empty folder does no harm.
+    given.map_err(|error| format!("to run as user {user:?} needs root: {error}"))
 }
 
 /// Says what is unusual about the URL of a handler. It works, but may be a typing error.
@@ -57,9 +83,13 @@ fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<(), S
     }
 }
 
-fn check_url(handler: &Handler) -> Result<(), String> {
-    handler.secret_file.as_deref().map(http::read_keys).transpose()?;
-    http::own_headers(handler)?;
+fn check_authorities(handler: &Handler) -> Result<(), String> {
+    // To read them takes milliseconds, so that is done only until they are found.
+    static ARE_FOUND: AtomicBool = AtomicBool::new(false);
     let is_tls = handler.url.as_ref().is_some_and(|url| url.to_lowercase().starts_with("https:"));
-    is_tls.then(http_client::authorities).transpose().map(drop)
+    if is_tls && !ARE_FOUND.load(Ordering::Relaxed) {
+        http_client::authorities()?;
+        ARE_FOUND.store(true, Ordering::Relaxed);
+    }
+    Ok(())
 }

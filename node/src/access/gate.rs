@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_host::telemetry::refusals::RecentRefusals;
-use tokio::{io, net::TcpStream};
+use tokio::{io, net::TcpStream, sync::watch};
 
 use super::{
     caller::{Caller, Checks},
@@ -21,6 +21,8 @@ pub(crate) struct Gate {
     is_for_nodes: bool,
     /// Users of etcd may connect, too.
     is_for_etcd: bool,
+    /// While this is true, the listener serves no connection.
+    is_closed: watch::Sender<bool>,
     /// Where the listener records the calls that it refuses at a limit.
     pub(crate) refusals: Arc<RecentRefusals>,
 }
@@ -41,12 +43,25 @@ impl Gate {
         Gate { is_for_etcd: true, ..self.clone() }
     }
 
+    pub(crate) fn closed_while(&self, is_closed: &watch::Sender<bool>) -> Gate {
+        Gate { is_closed: is_closed.clone(), ..self.clone() }
+    }
+
+    /// Waits until the gate is closed.
+    pub(crate) async fn closed(&self) {
+        let mut is_closed = self.is_closed.subscribe();
+        drop(is_closed.wait_for(|is_closed| *is_closed).await);
+    }
+
     pub(crate) fn has_tls(&self) -> bool {
         self.tls.is_some()
     }
 
     /// Authenticates the caller of a connection. `None` if that caller is refused.
     pub(crate) async fn admit(&self, stream: TcpStream) -> Option<(Stream, Caller)> {
+        if *self.is_closed.borrow() {
+            return None;
+        }
         let address = stream.peer_addr().ok();
         let Some((tls, checks)) = &self.tls else {
             let mut caller = Caller::new(Principal::Anybody, address, None);

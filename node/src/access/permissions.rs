@@ -47,6 +47,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Groups/Place"
         | "/raftdeck.v1.Admin/TransferLeadership"
         | "/raftdeck.v1.Admin/Snapshot"
+        | "/raftdeck.v1.Admin/Reload"
         | "/raftdeck.v1.Admin/HealFaults" => OPERATORS,
         "/raftdeck.v1.Admin/AddMember" | "/raftdeck.v1.Admin/RemoveMember" | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
 

@@ -51,6 +51,8 @@ pub struct Tls {
     servers: RwLock<Servers>,
     credentials: Credentials,
     expires: RwLock<SystemTime>,
+    /// Why the files that were read last cannot be used.
+    error: RwLock<Option<String>>,
 }
 
 #[derive(Clone, Debug)]
@@ -85,6 +87,7 @@ impl Tls {
             etcd_allows_1_2: settings.etcd_allow_1_2,
             credentials: Credentials::new(&certificate),
             expires: RwLock::new(certificate.expires),
+            error: RwLock::default(),
             files,
         }))
     }
@@ -142,11 +145,14 @@ impl Tls {
             let tls = Arc::clone(&self);
             let Ok(now) = spawn_blocking(move || tls.version()).await else { return };
             // Files that still change may not belong together yet.
-            if now != used && std::mem::replace(&mut seen, now) == now {
-                used = now;
+            let is_steady = std::mem::replace(&mut seen, now) == now;
+            // An error may end without a change of the contents, as when a key gets the right owner.
+            if is_steady && (now != used || self.error().is_some()) {
+                let has_changed = std::mem::replace(&mut used, now) != now;
                 let tls = Arc::clone(&self);
                 match spawn_blocking(move || tls.read_again()).await {
                     Ok(Ok(())) => info!("new certificates are in use"),
+                    Ok(Err(_)) if !has_changed => {}
                     Ok(Err(why)) => {
                         error!("the certificates have changed and cannot be used; the old ones stay: {why}");
                     }
@@ -172,7 +178,17 @@ impl Tls {
         })
     }
 
-    fn read_again(&self) -> Result<(), String> {
+    pub(crate) fn error(&self) -> Option<String> {
+        self.error.read().expect("no holder panics").clone()
+    }
+
+    pub(crate) fn read_again(&self) -> Result<(), String> {
+        let replaced = self.replace();
+        *self.error.write().expect("no holder panics") = replaced.clone().err();
+        replaced
+    }
+
+    fn replace(&self) -> Result<(), String> {
         let certificate = Certificate::load_node(&self.files, &self.cluster, self.node)?;
         let servers = Servers::new(&certificate, &self.files, self.etcd_authorities.as_deref(), self.etcd_allows_1_2)?;
         *self.servers.write().expect("no holder panics") = servers;

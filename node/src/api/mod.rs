@@ -60,7 +60,7 @@ pub(crate) async fn serve(
     let first = &groups[0].context;
     let forwarder = jobs::start(&groups, &client, &stop);
     if let Some(http) = http {
-        tokio::spawn(jobs::http::serve(http, forwarder.clone(), gate.clone(), stop.clone()));
+        tokio::spawn(jobs::http::serve(http, forwarder.clone(), gate.closed_while(&first.is_removed), stop.clone()));
     }
     let bulk = BulkActionsServer::new(BulkService { forwarder: forwarder.clone(), stop: stop.clone() });
     let stores: Arc<[etcd::Store]> = groups.iter().map(|group| group.keys.clone()).collect();

@@ -23,7 +23,13 @@ impl Listener for EventListener {
         if let Some(What::RoleChanged(_) | What::VoteCast(_) | What::LeaderFound(_) | What::MembershipChanged(_)) =
             observation.what
         {
-            info!("{}", describe(&observation, &|node| self.book.name_of(node)).unwrap_or_default());
+            let peer = match &observation.what {
+                Some(What::VoteCast(vote)) => Some(vote.candidate),
+                Some(What::LeaderFound(found)) => Some(found.leader),
+                _ => None,
+            };
+            let text = describe(&observation, &|node| self.book.name_of(node)).unwrap_or_default();
+            info!(group = observation.group, term = observation.term, peer, "{text}");
         }
         observation.boot_id.clear();
         let at_ms = observation.at_ms;

@@ -3,46 +3,27 @@
 //! Exit status: 0 when it was asked to stop, 1 when it cannot start or continue (one line gives the reason), 2 for
 //! wrong usage.
 
-use std::{
-    env,
-    fs::File,
-    io::{self, Write as _},
-    os::unix::process::CommandExt as _,
-    path::PathBuf,
-    process::Command,
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command, sync::Arc};
 
-use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use raftdeck_host::{legacy, resources::free_space, telemetry::recent_log::RecentLog};
+use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use raftdeck_host::{legacy, resources::free_space};
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH},
     system,
 };
-use tokio::{
-    runtime::Builder,
-    signal::unix::{SignalKind, signal},
-    sync::watch,
-};
-use tracing::{error, warn};
-use tracing_subscriber::{
-    Layer as _,
-    filter::Targets,
-    fmt::writer::{BoxMakeWriter, MakeWriterExt as _},
-    prelude::*,
-};
+use tokio::runtime::Builder;
+use tracing::warn;
 
 use super::{
     check::{self, Missing},
-    health_check,
+    health_check, init,
+    log::{Log, LogOptions},
     node::{self, NodeError, Options},
-    tab,
+    signals,
+    worker::Worker,
 };
-
-/// A wrapper may pass on a signal that the node has got by itself. That is no second one.
-const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
+use crate::reload::FileSource;
 
 /// One node of a Raftdeck cluster.
 #[derive(Debug, Parser)]
@@ -70,6 +51,8 @@ enum Tool {
     },
     /// Ask the running node for its health. Exits with 1 if it does not answer or has no leader
     Health(Which),
+    /// Run the handlers of a cluster file as a worker, without being a node
+    Worker(Worker),
 }
 
 #[derive(Debug, Args)]
@@ -79,12 +62,8 @@ struct Run {
     /// The data directory
     #[arg(long, env = "RAFTDECK_DATA")]
     data: PathBuf,
-    /// Also write the log to this file
-    #[arg(long, env = "RAFTDECK_LOG_FILE")]
-    log_file: Option<PathBuf>,
-    /// The format of the log
-    #[arg(long, env = "RAFTDECK_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
-    log_format: LogFormat,
+    #[command(flatten)]
+    log: LogOptions,
 }
 
 #[derive(Debug, Args)]
@@ -95,13 +74,6 @@ struct Which {
     /// The node, by name or number
     #[arg(long, env = legacy::name_variable(env::var_os("RAFTDECK_NODE").as_deref()))]
     node: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum LogFormat {
-    Text,
-    /// One object a line
-    Json,
 }
 
 /// Returns the parser of the command line.
@@ -137,16 +109,18 @@ fn given(matches: &ArgMatches) -> Vec<Given> {
 }
 
 impl Which {
-    fn load(&self, given: &[Given]) -> anyhow::Result<(ClusterFile, NodeEntry)> {
-        let mut cluster = ClusterFile::load_with(&self.cluster, &self.node, given)?;
-        if let Some(tls) = &mut cluster.tls {
-            tls.certificates = tls.folder(&self.cluster);
+    fn source(&self, given: &[Given]) -> FileSource {
+        FileSource {
+            path: self.cluster.clone(),
+            node: Some(self.node.clone()),
+            given: given.to_vec(),
+            reload: Arc::default(),
         }
-        let Some(node) = cluster.node(&self.node).cloned() else {
-            let names: Vec<&str> = cluster.nodes.iter().map(|n| n.name.as_str()).collect();
-            let path = self.cluster.display();
-            anyhow::bail!("{path}: there is no node {:?}; it has {}", self.node, names.join(", "));
-        };
+    }
+
+    fn load(&self, given: &[Given]) -> anyhow::Result<(ClusterFile, NodeEntry)> {
+        let cluster = self.source(given).load()?;
+        let node = cluster.node(&self.node).expect("a loaded file has the node").clone();
         Ok((cluster, node))
     }
 }
@@ -169,7 +143,11 @@ pub async fn main() {
             check::run(&file, node.as_deref(), missing)
         }
         Some(Tool::Health(which)) => health(&which, &given).await,
-        None => run_node(Run::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), &given).await,
+        Some(Tool::Worker(worker)) => run_daemon(&worker.log, worker.run()).await,
+        None => {
+            let run = Run::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+            run_daemon(&run.log, run_node(&run, &given)).await
+        }
     };
     // Ends all tasks at once: after a failed write, their answers cannot be trusted. Threads may still copy the state database.
     std::process::exit(status)
@@ -189,21 +167,28 @@ async fn health(which: &Which, given: &[Given]) -> i32 {
     }
 }
 
-async fn run_node(run: Run, given: &[Given]) -> i32 {
-    let (log_file, log_format) = (run.log_file.clone(), run.log_format);
-    let ended = start(run, given).await;
-    tab::close();
-    let Err(error) = ended else { return 0 };
-    let line = format!("error: {error}");
-    match log_format {
-        LogFormat::Json => error!("{error}"),
-        LogFormat::Text => {
-            eprintln!("{line}");
-            if let Some(mut file) = log_file.and_then(|path| File::options().append(true).open(path).ok()) {
-                let _ = writeln!(file, "{line}"); // If this fails, the error is still on stderr.
-            }
+/// Prepares the process for a node or a worker, and runs it. Returns the exit status.
+async fn run_daemon(log: &LogOptions, daemon: impl Future<Output = anyhow::Result<()>>) -> i32 {
+    if std::process::id() == 1 {
+        match init::supervise().await {
+            Ok(status) => return status,
+            Err(error) => eprintln!("warning: orphaned processes will not be reaped: {error}"),
         }
     }
+    let log = match Log::start(log) {
+        Ok(log) => log,
+        Err(error) => {
+            eprintln!("error: {error}");
+            return 1;
+        }
+    };
+    // Systems begin with a limit that is below the number of connections that a node serves.
+    if let Err(error) = system::raise_open_files_limit() {
+        warn!("the limit of open files cannot be raised: {error}");
+    }
+    let ended = daemon.await;
+    let status = log.finish(&ended);
+    let Err(error) = ended else { return status };
     let starts_again = match error.downcast_ref() {
         Some(NodeError::Storage { source: StorageError::Diverged(_), .. }) => true,
         // The next start has the space of the reserve.
@@ -211,9 +196,9 @@ async fn run_node(run: Run, given: &[Given]) -> i32 {
         _ => false,
     };
     if starts_again {
-        eprintln!("error: cannot start again: {}", start_again());
+        return log.finish(&Err(anyhow::anyhow!("cannot start again: {}", start_again())));
     }
-    1
+    status
 }
 
 /// Replaces this process by a new one with the same arguments. Returns only if that fails.
@@ -222,19 +207,14 @@ fn start_again() -> io::Error {
     program.map_or_else(|error| error, |program| Command::new(program).args(env::args_os().skip(1)).exec())
 }
 
-async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
-    start_log(run.log_file, run.log_format)?;
-    // Systems begin with a limit that is below the number of connections that a node serves.
-    if let Err(error) = system::raise_open_files_limit() {
-        warn!("the limit of open files cannot be raised: {error}");
-    }
+async fn run_node(run: &Run, given: &[Given]) -> anyhow::Result<()> {
+    let source = run.which.source(given);
+    let stops = signals::listen(Arc::clone(&source.reload))?;
     let (cluster, node) = run.which.load(given)?;
     #[cfg(feature = "otel")]
     raftdeck_host::telemetry::traces::start(&node.name)?;
-    let (stop, stops) = watch::channel(false);
-    tokio::spawn(wait_for_signal(stop)?);
     let threads = cluster.cpu.threads();
-    let running = node::run(Options { cluster, node, data: run.data }, stops);
+    let running = node::run(Options { cluster, node, data: run.data.clone(), source }, stops);
     if threads == 1 {
         // No message then costs the wake-up of another thread.
         return Ok(running.await?);
@@ -242,44 +222,4 @@ async fn start(run: Run, given: &[Given]) -> anyhow::Result<()> {
     // Each group and each connection is a task, which any of the threads runs. They end with the process.
     let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name("worker").enable_all().build()?;
     Ok(Box::leak(Box::new(runtime)).spawn(running).await??)
-}
-
-/// Logs to stderr, and to `file` if given. `RUST_LOG` sets the level, also for each target: `info,raftdeck=debug`.
-fn start_log(file: Option<PathBuf>, format: LogFormat) -> anyhow::Result<()> {
-    let filter = std::env::var("RUST_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok());
-    let filter = filter.unwrap_or_else(|| "info,h2=warn,tonic=warn".parse().expect("a valid filter"));
-    let is_tab = format == LogFormat::Text && tab::open(file.as_deref());
-    let stderr = if is_tab { BoxMakeWriter::new(tab::Lines::default) } else { BoxMakeWriter::new(io::stderr) };
-    let stderr = RecentLog::default.and(stderr);
-    let writer = match file {
-        None => BoxMakeWriter::new(stderr),
-        Some(path) => {
-            let open = File::options().create(true).append(true).open(&path);
-            let file = open.map_err(|e| anyhow::anyhow!("log file {}: {e}", path.display()))?;
-            BoxMakeWriter::new(stderr.and(Mutex::new(file)))
-        }
-    };
-    let log = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer);
-    let log = if format == LogFormat::Json { log.json().boxed() } else { log.boxed() };
-    tracing_subscriber::registry().with(filter).with(log).init();
-    // A panic is written to the log as well.
-    std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
-    Ok(())
-}
-
-fn wait_for_signal(stop: watch::Sender<bool>) -> io::Result<impl Future<Output = ()>> {
-    let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    Ok(async move {
-        let mut first: Option<Instant> = None;
-        loop {
-            tokio::select! {
-                _ = term.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-            if first.is_none_or(|first| first.elapsed() >= SAME_SIGNAL_WITHIN) {
-                stop.send_replace(true);
-            }
-            first.get_or_insert_with(Instant::now);
-        }
-    })
 }

@@ -3,8 +3,14 @@
 pub(crate) mod check;
 pub mod cli;
 mod health_check;
+mod init;
+mod log;
+mod log_sink;
 pub mod node;
 pub(crate) mod planned_stop;
+mod removal;
 mod retention_scope;
 pub(crate) mod service_manager;
+mod signals;
 mod tab;
+mod worker;

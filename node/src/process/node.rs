@@ -17,7 +17,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all, select_all};
-use raftdeck_executor;
+use raftdeck_executor::Executor;
 use raftdeck_host::{
     address_book::AddressBook,
     clock::wall_ms,
@@ -45,7 +45,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tracing::{Instrument as _, Span, debug, info, info_span, warn};
 
-use super::{planned_stop, retention_scope, service_manager, tab};
+use super::{planned_stop, removal, retention_scope, service_manager, tab};
 use crate::{
     access::{Gate, Tls, audit_log::Audit},
     api::{self, GroupParts, StateDb, etcd},
@@ -56,6 +56,7 @@ use crate::{
         ports::{BindError, Ports},
         transport::{self, Links, Me, Outbox, Receiver, UnknownStreams},
     },
+    reload::{FileSource, Reloader},
     runtime::{
         controller, disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, sampler, setup::Setup,
         state_thread::StateThread,
@@ -85,6 +86,8 @@ pub struct Options {
     pub node: NodeEntry,
     /// The data directory.
     pub data: PathBuf,
+    /// What a reload reads.
+    pub source: FileSource,
 }
 
 /// Why a node cannot start or continue.
@@ -118,7 +121,8 @@ pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, 
 
 async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), NodeError> {
     let started = Instant::now();
-    let Options { cluster, node, data } = options;
+    let Options { cluster, node, data, source } = options;
+    tokio::spawn(service_manager::feed_watchdog());
     if let Some(handler) = raftdeck_executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
         return Err(NodeError::HandlerLimits(handler.to_owned()));
     }
@@ -178,9 +182,10 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     };
     let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));
     let executing = Arc::new(AtomicU64::new(0));
+    let current_file = watch::Sender::new(Arc::clone(&cluster));
     let context = Arc::new(NodeContext {
         cluster: Arc::clone(&cluster),
-        current_file: watch::Sender::new(Arc::clone(&cluster)),
+        current_file: current_file.clone(),
         node: node.id,
         storage_id,
         started,
@@ -195,6 +200,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         latencies: Arc::default(),
         problems: Arc::default(),
         led_queues: Arc::default(),
+        unavailable_handlers: watch::Sender::default(),
+        reloader: Reloader::new(source, current_file, tls.clone()),
+        is_removed: watch::Sender::default(),
         is_stopping: Arc::default(),
         finishes_jobs: Arc::default(),
         credentials: credentials.clone(),
@@ -242,18 +250,27 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let mut gate = Gate::for_clients(tls.clone(), &handles);
     gate.refusals = Arc::clone(&observer.counts.refusals);
     if let Some(listener) = etcd_listener {
-        tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate.for_etcd(), api_stops.clone()));
+        let gate = gate.for_etcd().closed_while(&context.is_removed);
+        tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate, api_stops.clone()));
     }
     let mut api_service = tokio::spawn(api::serve(api_listener, http, groups.into(), client, gate, api_stops));
-    let mut executor = tokio::spawn(raftdeck_executor::run(
-        node.clone(),
-        Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
-        cluster.handlers.clone(),
-        (cluster.executor, cluster.timing),
-        std::path::absolute(&data).unwrap_or_else(|_| data.clone()).join("work"),
-        executing,
-        stop.clone(),
-    ));
+    let (allow_claims, may_claim) = watch::channel(false);
+    tokio::spawn(removal::follow(Arc::clone(&context), allow_claims));
+    tokio::spawn(Arc::clone(&context.reloader).follow_signals());
+    let executor = Executor {
+        name: node.name.clone(),
+        labels: node.labels.clone(),
+        // Only labels need a registration. Without one, an idle cluster writes nothing to its log.
+        registers: !node.labels.is_empty(),
+        client: Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
+        settings: cluster.executor,
+        file: context.current_file.subscribe(),
+        may_claim,
+        scratch: std::path::absolute(&data).unwrap_or_else(|_| data.clone()).join("work"),
+        running: executing,
+        unavailable: context.unavailable_handlers.clone(),
+    };
+    let mut executor = tokio::spawn(run_executor(executor, stop.clone()));
     observer.record(What::NodeStarted(NodeStarted {}));
     info!("{} is up: api {}, peer {}, pid {}", node.name, node.api, node.peer, std::process::id());
     info!("it listens on {bound}");
@@ -303,6 +320,13 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     }
     stop_driver.send_replace(true);
     joined(driver.await).map_err(|source| NodeError::Storage { data, source })
+}
+
+async fn run_executor(executor: Executor, mut stop: watch::Receiver<bool>) {
+    if let Err(error) = executor.run(stop.clone()).await {
+        warn!("this node runs no jobs: {error}");
+        let _ = stop.wait_for(|stop| *stop).await; // The node ends when its executor does.
+    }
 }
 
 /// Makes the driver of each group, and what the api needs of it. `joins`: the cluster file says that this node is no founder.

@@ -39,10 +39,7 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(10);
 pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mut stop: watch::Receiver<bool>) {
     let drain = Duration::from_millis(context.cluster.executor.drain_ms);
     let within = drain + context.limit(GIVE_BACK_MAX);
-    service_manager::notify(&format!(
-        "STOPPING=1\nEXTEND_TIMEOUT_USEC={}",
-        (within + context.limit(REST_MAX)).as_micros()
-    ));
+    service_manager::stopping(within + context.limit(REST_MAX));
     if let running @ 1.. = context.executing.load(Ordering::Relaxed) {
         info!(
             "running jobs ({running}) have {} ms to finish; another signal gives them back at once",

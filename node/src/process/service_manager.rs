@@ -7,6 +7,7 @@ use std::{
     env, io,
     os::unix::net::{SocketAddr, UnixDatagram},
     sync::Arc,
+    time::Duration,
 };
 
 use raftdeck_host::address_book::AddressBook;
@@ -30,6 +31,25 @@ pub(crate) async fn report(mut replica_state: watch::Receiver<ReplicaState>, boo
         if replica_state.wait_for(|now| (now.leads, now.leader) != (leads, leader)).await.is_err() {
             return;
         }
+    }
+}
+
+/// Reports that the process stops, and asks for this much time.
+pub(crate) fn stopping(timeout: Duration) {
+    notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}", timeout.as_micros()));
+}
+
+/// With `WatchdogSec`, shows that the threads which serve still run. A lost quorum does not count, because a restart cannot mend it.
+pub(crate) async fn feed_watchdog() {
+    const SIGNS_PER_TIMEOUT: u32 = 4;
+    let number = |name: &str| env::var(name).ok()?.parse::<u64>().ok();
+    let Some(timeout_us @ 1..) = number("WATCHDOG_USEC") else { return };
+    if number("WATCHDOG_PID").is_some_and(|pid| pid != u64::from(std::process::id())) {
+        return;
+    }
+    loop {
+        notify("WATCHDOG=1");
+        tokio::time::sleep(Duration::from_micros(timeout_us) / SIGNS_PER_TIMEOUT).await;
     }
 }
 

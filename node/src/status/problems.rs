@@ -73,7 +73,10 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             let query = group.handle.query(move |replica, _| (watch.examine(&own, replica), watch));
             let Ok((report, watch)) = query.await else { return };
             *kept = watch;
-            found.extend(report.problems);
+            // The replicas of a removed node are out of touch, as they should be.
+            if !sample.is_removed {
+                found.extend(report.problems);
+            }
             queues.extend(report.queues);
         }
         found.extend(context.observer.counts.refusals.problems());
@@ -102,7 +105,8 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
     if context.cluster.executor.concurrency == 0 {
         return Executors::default();
     }
-    let own = context.cluster.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
+    let file = Arc::clone(&context.current_file.borrow());
+    let own = file.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
     Executors {
         names: context.book.members().into_iter().map(|member| member.name).collect(),
         handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect(),
@@ -127,6 +131,9 @@ async fn node_sample(source: &Source, set_aside_bytes: u64) -> Option<NodeSample
         clock_ahead_ms,
         certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
         set_aside_bytes,
+        reload_error: context.reloader.error(),
+        unavailable_handlers: context.unavailable_handlers.borrow().clone(),
+        is_removed: *context.is_removed.borrow(),
         has_faults: !context.faults.active().is_empty(),
     })
 }

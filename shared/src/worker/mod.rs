@@ -20,6 +20,7 @@
 //!   with retries until the lease ends.
 
 mod backoff;
+mod handlers;
 mod job;
 mod lease;
 mod outcome;
@@ -35,11 +36,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{
-    FutureExt as _, StreamExt as _,
-    future::{BoxFuture, join},
-    stream::FuturesUnordered,
-};
+use futures_util::{FutureExt as _, StreamExt as _, future::join, stream::FuturesUnordered};
 use raftdeck_types::limits::CLAIM_JOBS_MAX;
 use tokio::{
     sync::watch,
@@ -64,6 +61,7 @@ use crate::{
 };
 
 pub use self::{
+    handlers::Handlers,
     job::Job,
     lease::Stop,
     outcome::{JobError, Outcome},
@@ -121,14 +119,12 @@ impl Default for Options {
     }
 }
 
-type Handler = Arc<dyn Fn(Job) -> BoxFuture<'static, Outcome> + Send + Sync>;
-
 /// Runs jobs with the handlers that it is given.
 pub struct Worker {
     name: String,
     client: Arc<Client>,
     options: Options,
-    handlers: BTreeMap<String, Handler>,
+    handlers: watch::Sender<Handlers>,
     settle_at_stop_max: Duration,
     suspects: Suspects,
 }
@@ -141,7 +137,7 @@ impl Worker {
             name,
             client,
             options,
-            handlers: BTreeMap::new(),
+            handlers: watch::Sender::default(),
             settle_at_stop_max: SETTLE_AT_STOP_MAX,
             suspects: Suspects::new(),
         }
@@ -159,25 +155,24 @@ impl Worker {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        self.handle_with_cleanup(name, move |job| {
-            let work = handler(job.clone());
-            async move {
-                tokio::select! {
-                    biased;
-                    outcome = work => outcome,
-                    error = job.interrupted(None) => Err(error),
-                }
-            }
-        })
+        self.handlers.send_modify(|handlers| handlers.add(name, handler));
+        self
+    }
+
+    /// Uses these handlers, and follows their changes. A running job keeps the handler that it has started with.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn following(self, handlers: watch::Sender<Handlers>) -> Worker {
+        Worker { handlers, ..self }
     }
 
     /// Adds a handler that waits for [`Job::interrupted`] itself, and then returns within [`Job::grace`].
     #[must_use]
-    pub fn handle_with_cleanup<F>(mut self, name: &str, handler: impl Fn(Job) -> F + Send + Sync + 'static) -> Worker
+    pub fn handle_with_cleanup<F>(self, name: &str, handler: impl Fn(Job) -> F + Send + Sync + 'static) -> Worker
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        self.handlers.insert(name.to_owned(), Arc::new(move |job| handler(job).boxed()));
+        self.handlers.send_modify(|handlers| handlers.add_with_cleanup(name, handler));
         self
     }
 
@@ -270,10 +265,11 @@ impl Worker {
         let until_refused = |group| async move {
             let mut backoff = Backoff::new("registering");
             loop {
+                let mut handlers = self.handlers.subscribe();
                 match self.register(self.client.of(group), false).await {
                     Ok(()) => {
                         backoff.succeeded();
-                        sleep(REGISTER_EVERY).await;
+                        let _ = timeout(REGISTER_EVERY, handlers.changed()).await;
                     }
                     Err(error) if is_final(&error) => return error,
                     Err(error) => backoff.failed(&error).await,
@@ -300,11 +296,11 @@ impl Worker {
     }
 
     async fn register(&self, client: &Client, stopping: bool) -> Result<(), ClientError> {
-        if !self.options.registers {
+        if !self.options.registers || self.handlers.borrow().is_paused {
             return Ok(());
         }
         let labels = self.options.labels.clone().into_iter().map(|(name, capacity)| wire::Label { name, capacity });
-        let (worker, handlers) = (self.name.clone(), self.handlers.keys().cloned().collect());
+        let (worker, handlers) = (self.name.clone(), self.handlers.borrow().names());
         let request = wire::RegisterRequest { worker, handlers, labels: labels.collect(), stopping, session: None };
         client.call(request, if stopping { LAST_REGISTRATION_WITHIN } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
@@ -321,29 +317,45 @@ impl Worker {
         // The index at which the group had no more jobs; `None` while it may have some.
         let mut empty_at = Some(0);
         loop {
+            let mut handlers = self.handlers.subscribe();
             let room = async {
+                if self.handlers.borrow().is_paused {
+                    std::future::pending::<()>().await;
+                }
                 if let Some(index) = empty_at.filter(|_| slots.are_shared) {
                     self.await_jobs(client, index, &mut backoff).await;
                 }
                 slots.take().await
             };
-            let Some(mut free) = unless(stopping, room).await else { return };
+            let room = tokio::select! {
+                biased;
+                _ = handlers.changed() => {
+                    empty_at = Some(0);
+                    continue;
+                }
+                room = unless(stopping, room) => room,
+            };
+            let Some(mut free) = room else { return };
             while jobs.try_join_next().is_some() {}
             let mut request = self.claim_request(free.num_permits());
+            if has_changed(&handlers) {
+                continue; // Another thread may have paused the worker.
+            }
             if slots.are_shared {
                 request.wait_ms = 0;
             }
             let wait = Duration::from_millis(request.wait_ms);
             let sent = Instant::now();
-            match client.claim_until(request, stopping).await {
+            match claim(client, request, stopping, handlers.clone()).await {
                 Ok(reply) => {
                     backoff.succeeded();
                     empty_at = reply.jobs.is_empty().then_some(reply.index);
                     if reply.jobs.is_empty() && sent.elapsed() < wait {
                         unless(stopping, sleep(CLAIM_PAUSE)).await;
                     }
-                    let stop = stopping.borrow().then_some(Stop::Shutdown);
                     for job in reply.jobs {
+                        let is_withdrawn = has_changed(&handlers) && self.handlers.borrow().get(&job.handler).is_none();
+                        let stop = (is_withdrawn || *stopping.borrow()).then_some(Stop::Shutdown);
                         // There is a slot for each job, unless the cluster sent more than were claimed; those return when their leases end.
                         if let Some(slot) = slots.assign(&mut free, &job) {
                             jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot));
@@ -375,7 +387,7 @@ impl Worker {
         wire::ClaimRequest {
             worker: self.name.clone(),
             queues: self.options.queues.clone(),
-            handlers: self.handlers.keys().cloned().collect(),
+            handlers: self.handlers.borrow().names(),
             max_jobs: u32::try_from(room).unwrap_or(u32::MAX).min(CLAIM_JOBS_MAX),
             lease_ms: self.options.lease_ms,
             // The lease counts from when the claim was sent, so a long wait would leave nothing of it.
@@ -394,7 +406,7 @@ impl Worker {
     ) -> impl Future<Output = ()> + use<> {
         debug!(job = job.id, attempt = job.attempt, handler = job.handler, "starting");
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
-        let handler = self.handlers.get(&job.handler).cloned().ok_or_else(unknown);
+        let handler = self.handlers.borrow().get(&job.handler).ok_or_else(unknown);
         let client = Arc::clone(&self.client);
         let admission = self.suspects.admit(&job);
         let job = Job::new(job, lease, Arc::clone(&client));
@@ -427,6 +439,28 @@ impl Worker {
             slot.free_after(end).await;
         }
     }
+}
+
+fn has_changed(handlers: &watch::Receiver<Handlers>) -> bool {
+    handlers.has_changed().unwrap_or(false)
+}
+
+/// Makes a claim whose wait ends when the worker stops or its handlers change.
+async fn claim(
+    client: &Client,
+    request: wire::ClaimRequest,
+    stopping: &watch::Receiver<bool>,
+    mut handlers: watch::Receiver<Handlers>,
+) -> Result<wire::ClaimReply, ClientError> {
+    let (end_wait, wait_ends) = watch::channel(false);
+    let mut reply = pin!(client.claim_until(request, &wait_ends));
+    tokio::select! {
+        biased;
+        _ = unless(stopping, handlers.changed()) => {}
+        reply = &mut reply => return reply,
+    }
+    end_wait.send_replace(true);
+    reply.await
 }
 
 /// Waits for `work`, unless the worker stops first.

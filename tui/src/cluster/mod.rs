@@ -9,6 +9,7 @@ pub mod init;
 pub mod logs;
 pub mod members;
 pub mod placement;
+pub mod reload;
 pub mod share;
 pub mod status;
 pub mod up;

@@ -122,6 +122,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     let path = |name: &str| cluster.path(name).to_str().unwrap().to_owned();
     std::fs::write(path("payload"), b"\xff").unwrap();
     run("submit echo hi --wait");
+    run("reload");
     run("submit fail no --max-attempts 1 --wait");
     run(&format!("submit echo --file {} --wait", path("payload")));
     run(&format!("submit later --bulk {} --delay 1h", path("payload")));

@@ -68,6 +68,17 @@ fn expiring_certificate() {
 }
 
 #[test]
+fn a_removed_node_has_no_other_problems() {
+    let sample = NodeSample {
+        reload_error: Some("cluster.toml:3: unknown field".into()),
+        unavailable_handlers: [("report".into(), "no program".into())].into(),
+        ..NodeSample::default()
+    };
+    assert_eq!(of_node(&sample), [Kind::ReloadFailed, Kind::HandlerUnavailable]);
+    assert_eq!(of_node(&NodeSample { is_removed: true, ..sample }), [Kind::Removed]);
+}
+
+#[test]
 fn files_set_aside() {
     assert_eq!(
         of_node(&NodeSample { set_aside_bytes: 1, ..NodeSample::default() }),

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    net::{IpAddr, Ipv4Addr, SocketAddr},
     process::Command,
     sync::{
         Arc, Mutex,
@@ -13,7 +12,7 @@ use std::{
 
 use raftdeck_shared::{
     client::Client,
-    cluster::{ExecutorSettings, Handler, NodeEntry},
+    cluster::{ClusterFile, ExecutorSettings, Handler},
     wire::{self, answer::Outcome, call},
 };
 use raftdeck_test_support::fake::{Answers, FakeNode, not_scripted};
@@ -25,9 +24,6 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 use tonic::{Code, Status};
-
-/// The address of the node: the executor does not use it.
-const UNUSED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
 /// Time limit of each test.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -179,15 +175,19 @@ impl Fixture {
         let (shutdown, asked) = watch::channel(false);
         let folder = tempfile::tempdir().unwrap();
         let scratch = folder.path().join("work");
-        let run = tokio::spawn(crate::run(
-            NodeEntry::new(1, UNUSED, UNUSED),
+        let executor = crate::Executor {
+            name: "n1".into(),
+            labels: BTreeMap::new(),
+            registers: false,
             client,
-            handlers,
-            (settings, raftdeck_shared::cluster::Timing::default()),
+            settings,
+            file: watch::channel(Arc::new(ClusterFile { handlers, ..ClusterFile::default() })).1,
+            may_claim: watch::channel(true).1,
             scratch,
-            Arc::clone(&executing),
-            asked,
-        ));
+            running: Arc::clone(&executing),
+            unavailable: watch::Sender::default(),
+        };
+        let run = tokio::spawn(async move { executor.run(asked).await.unwrap() });
         Fixture {
             _folder: folder,
             fake,

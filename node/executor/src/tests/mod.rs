@@ -138,9 +138,20 @@ async fn a_failed_program_is_described_in_one_line() {
         let failed = failure(run_one(shell(script), b"").await);
         assert_eq!((failed.error.as_str(), !failed.non_retryable), (error, retry), "{script}");
     }
-    let failed = failure(run_one(command(&["no-such-program", "x"]), b"").await);
-    assert_eq!(failed.error, "program \"no-such-program\": No such file or directory (os error 2)");
-    assert!(!failed.non_retryable, "another node may have it");
+}
+
+#[tokio::test]
+async fn a_job_whose_program_has_vanished_is_given_back_and_no_other_is_claimed() {
+    let folder = tempfile::tempdir().unwrap();
+    let program = folder.path().join("program");
+    std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
+    let handlers = [("it", command(&[program.to_str().unwrap()])), ("missing", command(&["no-such-program"]))];
+    let mut cluster = Fixture::start(handlers, settings(1, 10_000)).await;
+    assert_eq!(cluster.claim().await.handlers, ["echo", "fail", "it", "sleep"]);
+    std::fs::remove_file(program).unwrap();
+    cluster.give("it", b"", |_| {});
+    assert!(matches!(cluster.settled().await, Request::Release(_)));
+    while cluster.claim().await.handlers != ["echo", "fail", "sleep"] {}
 }
 
 #[tokio::test]
@@ -366,12 +377,11 @@ async fn a_program_cannot_exceed_or_raise_its_limits() {
 
 #[tokio::test]
 async fn a_program_runs_as_its_own_user_or_not_at_all() {
-    let run_as =
-        |user: &str| run_one(Handler { user: Some(user.into()), ..shell("touch \"$PWD/file\" && id -un") }, b"");
+    let of_user = |user: &str| Handler { user: Some(user.into()), ..shell("touch \"$PWD/file\" && id -un") };
     if rustix::process::getuid().is_root() {
-        assert_eq!(result(run_as("nobody").await), "nobody\n");
+        assert_eq!(result(run_one(of_user("nobody"), b"").await), "nobody\n");
     } else {
-        assert!(failure(run_as("root").await).error.contains("needs root"));
+        assert!(crate::lack(&of_user("root")).unwrap().contains("needs root"));
     }
-    assert_eq!(failure(run_as("nob").await).error, "user \"nob\": expected a name of /etc/passwd, or UID:GID");
+    assert_eq!(crate::lack(&of_user("nob")).unwrap(), "user \"nob\": expected a name of /etc/passwd, or UID:GID");
 }

@@ -30,7 +30,7 @@ impl Problems {
         let mut begun = self.tracker.lock().expect("no holder panics").update(found, wall_ms());
         // Faults are logged where they are set, and a node's problem in many groups needs only one line.
         begun.retain(|problem| Kind::of(problem) != Kind::FaultInjected);
-        begun.dedup_by_key(|problem| (Kind::of(problem), problem.node, problem.queue.clone()));
+        begun.dedup_by_key(|problem| (Kind::of(problem), problem.node, problem.queue.clone(), problem.handler.clone()));
         for problem in begun {
             let object = if problem.queue.is_empty() {
                 book.name_of(raftdeck_raft::NodeId(problem.node))

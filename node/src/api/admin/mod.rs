@@ -203,6 +203,13 @@ impl Admin for AdminService {
         Ok(Response::new(wire::ProcessLogReply { lines: raftdeck_host::telemetry::recent_log::lines() }))
     }
 
+    async fn reload(&self, request: Request<wire::ReloadRequest>) -> Result<Response<wire::ReloadReply>, Status> {
+        let asked = wire::OperatorRequest { local_command: "reload".into(), ..Default::default() };
+        let record = Record::new(&self.context, &Caller::of(&request), asked);
+        let reload = async { Arc::clone(&self.context.reloader).reload().await.map_err(Status::aborted) };
+        record.around(&self.context, reload).await.map(Response::new)
+    }
+
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {
         membership::members(&self.context).await.map(Response::new)
     }

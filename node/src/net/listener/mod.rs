@@ -149,12 +149,18 @@ async fn serve_one(
     };
     let Services { server, routes, reserved_for, gate, takes_http1 } = services;
     let server = server.accept_http1(takes_http1);
-    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, refusals: gate.refusals };
-    let cuts = async {
+    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, refusals: Arc::clone(&gate.refusals) };
+    let evicted = async {
         slot.lost().await;
         sleep(CLOSED_WITHIN).await;
         while slot.has_calls() {
             sleep(CLOSED_WITHIN).await;
+        }
+    };
+    let cuts = async {
+        tokio::select! {
+            () = evicted => {}
+            () = gate.closed() => {}
         }
         drop(stays);
         std::future::pending::<()>().await;

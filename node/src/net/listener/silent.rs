@@ -58,8 +58,9 @@ pub(super) async fn accept_all(
         let (ready, gate) = (ready.clone(), gate.clone());
         let waiting = tokio::spawn(async move {
             let speaks = async {
+                // The probe of a load balancer sends nothing, and is no failed handshake.
                 let speaks =
-                    gate.has_tls() || if takes_http1 { speaks(&stream).await } else { speaks_http2(&stream).await };
+                    if gate.has_tls() || takes_http1 { speaks(&stream).await } else { speaks_http2(&stream).await };
                 if speaks { gate.admit(stream).await } else { None }
             };
             if let Ok(Some(accepted)) = timeout(SILENT_MAX, speaks).await

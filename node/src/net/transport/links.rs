@@ -143,7 +143,13 @@ impl Links {
         }
         if link.warned.is_none_or(|(at, cause)| at.elapsed() >= pause(cause)) {
             link.warned = Some((Instant::now(), why.cause));
-            warn!("{} is unreachable for {} s, at {detail}; {}", address.name, failing.as_secs(), why.cause.remedy());
+            warn!(
+                peer = peer.0,
+                "{} is unreachable for {} s, at {detail}; {}",
+                address.name,
+                failing.as_secs(),
+                why.cause.remedy()
+            );
         }
         let since_ms = link.problem.as_ref().map_or(wall_ms().saturating_sub(millis(failing)), |known| known.since_ms);
         link.problem = Some(Problem { since_ms, ..Kind::Cause(why.cause).problem(peer.0, detail) });
@@ -153,7 +159,7 @@ impl Links {
         let election_ms = self.timing.election_min_ms;
         let too_far = round_trip.map(|time| time.as_millis()).filter(|ms| 2 * ms >= election_ms.into()).map(|ms| {
             let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
-            warn!("{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
+            warn!(peer = peer.0, "{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
             Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) }
         });
         let mut links = self.links.lock().expect("no holder panics");
@@ -161,7 +167,7 @@ impl Links {
         (link.failing_since, link.warned, link.problem) = (None, None, too_far);
         drop(links);
         if self.set(peer, true) {
-            info!("connected to {peer}");
+            info!(peer = peer.0, "connected to {peer}");
             self.observer.record(What::PeerConnected(PeerConnected { peer: peer.0 }));
         }
     }
@@ -170,7 +176,7 @@ impl Links {
     pub(super) fn disconnected(&self, peer: NodeId, error: String) {
         if self.set(peer, false) {
             let why = if error.is_empty() { "this node has closed the link" } else { &error };
-            info!("disconnected from {peer}: {why}");
+            info!(peer = peer.0, "disconnected from {peer}: {why}");
             self.observer.record(What::PeerDisconnected(PeerDisconnected { peer: peer.0, error }));
         }
     }

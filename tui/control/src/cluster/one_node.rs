@@ -120,6 +120,13 @@ pub async fn search_audit(
     }
 }
 
+/// Makes a node read its cluster file and its certificates again.
+pub async fn reload(credentials: &Credentials, api: &str) -> Result<wire::ReloadReply, Status> {
+    let request = Request::new(wire::ReloadRequest {});
+    answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
+        .await
+}
+
 /// Compacts the log of a node as far as possible.
 pub async fn snapshot(
     credentials: &Credentials,

@@ -220,7 +220,7 @@ impl Leader {
         };
         let (parents, has_lock) =
             checked.map(|checked| (checked.parents.states, checked.lock.is_some())).unwrap_or_default();
-        let cluster = self.group.context.cluster.clone();
+        let cluster = self.group.context.current_file.borrow().clone();
         self.group
             .read_machine(move |machine| {
                 let state = machine.service();

@@ -1,0 +1,54 @@
+//! Removes the folder of a job, whatever permissions its program has left in it.
+
+use std::{
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+};
+
+/// A folder that does not exist counts as removed.
+pub(super) fn remove(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            make_writable(folder)?;
+            fs::remove_dir_all(folder)
+        }
+        removed => removed,
+    }
+}
+
+/// Symbolic links are not followed.
+fn make_writable(folder: &Path) -> io::Result<()> {
+    let mut paths = vec![folder.to_owned()];
+    while let Some(path) = paths.pop() {
+        if path.symlink_metadata()?.is_dir() {
+            fs::set_permissions(&path, Permissions::from_mode(0o700))?;
+            paths.extend(fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn locked_folders_are_opened_and_the_targets_of_links_are_not() {
+        let root = tempfile::tempdir().unwrap();
+        let [job, cache, outside] = ["job", "job/cache", "outside"].map(|name| root.path().join(name));
+        fs::create_dir_all(&cache).unwrap();
+        fs::create_dir(&outside).unwrap();
+        std::os::unix::fs::symlink(&outside, cache.join("link")).unwrap();
+        for folder in [&cache, &job, &outside] {
+            fs::set_permissions(folder, Permissions::from_mode(0o555)).unwrap();
+        }
+        make_writable(&job).unwrap();
+        let modes = [&cache, &outside].map(|folder| folder.metadata().unwrap().permissions().mode() & 0o777);
+        assert_eq!(modes, [0o700, 0o555]);
+        remove(&job).unwrap();
+        assert!(!job.exists() && outside.exists());
+    }
+}

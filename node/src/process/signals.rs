@@ -1,0 +1,50 @@
+//! SIGTERM and SIGINT stop the process. SIGHUP reloads it, unless it means that its terminal was closed.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::{Notify, watch},
+};
+
+/// A wrapper may pass on a signal that the node has got by itself. That is no second one.
+const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
+
+/// Returns a value that is set to true at each request to stop.
+pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    let had_terminal = has_terminal();
+    let (stop, stops) = watch::channel(false);
+    tokio::spawn(async move {
+        let mut first: Option<Instant> = None;
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+                _ = hangup.recv(), if first.is_none() => {
+                    if !had_terminal || has_terminal() {
+                        reload.notify_one();
+                        continue;
+                    }
+                }
+            }
+            if first.is_none_or(|first| first.elapsed() >= SAME_SIGNAL_WITHIN) {
+                stop.send_replace(true);
+            }
+            first.get_or_insert_with(Instant::now);
+        }
+    });
+    Ok(stops)
+}
+
+/// Whether the process uses its controlling terminal. One that `nohup` or `up --bg` has started does not.
+fn has_terminal() -> bool {
+    (io::stdin().is_terminal() || io::stderr().is_terminal()) && File::open("/dev/tty").is_ok()
+}

@@ -1,0 +1,147 @@
+//! `raftdeck-node worker`: the executor alone, with the credentials of a worker.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::{self, File, TryLockError},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Error, anyhow, bail};
+use clap::Args;
+use raftdeck_executor::{Executor, Unavailable};
+use raftdeck_shared::{
+    certificate::{AUTHORITIES, Certificate, Files},
+    client::{Client, Credentials},
+    cluster::{ClusterFile, ExecutorSettings, check_name},
+    system,
+};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tracing::{info, warn};
+
+use super::{log::LogOptions, service_manager, signals};
+use crate::reload::{FileSource, Reloader};
+
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Time to give jobs back after the drain.
+const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Args)]
+pub(super) struct Worker {
+    /// The cluster file, with the addresses of the nodes and the handlers to run
+    #[arg(long, env = "RAFTDECK_CLUSTER")]
+    cluster: PathBuf,
+    /// Keep the folders of running jobs in this directory
+    #[arg(long, env = "RAFTDECK_DATA")]
+    data: PathBuf,
+    /// Register under this name, which no other worker or node may have [default: the host name and .worker]
+    #[arg(long, env = "RAFTDECK_WORKER_NAME")]
+    name: Option<String>,
+    /// Show this certificate, with its key and ca.crt beside it [default: the token in RAFTDECK_TOKEN, or client.worker.crt]
+    #[arg(long, env = "RAFTDECK_CERT")]
+    cert: Option<PathBuf>,
+    /// Run at most this many jobs at a time
+    #[arg(long, env = "RAFTDECK_WORKER_CONCURRENCY", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1024))]
+    concurrency: u32,
+    #[command(flatten)]
+    pub(super) log: LogOptions,
+}
+
+impl Worker {
+    pub(super) async fn run(&self) -> anyhow::Result<()> {
+        let source = FileSource { path: self.cluster.clone(), ..FileSource::default() };
+        let stop = signals::listen(Arc::clone(&source.reload))?;
+        let file = Arc::new(source.load()?);
+        let name = self.name.clone().unwrap_or_else(default_name);
+        check_name("worker name", &name).map_err(Error::msg)?;
+        let _lock = lock(&self.data, &name)?;
+        let current = watch::Sender::new(Arc::clone(&file));
+        let credentials = self.credentials(&file, current.subscribe()).map_err(Error::msg)?;
+        let client = Client::with_credentials(credentials, file.nodes.iter().map(|node| node.api.to_string()))?;
+        let executor = Executor {
+            name: name.clone(),
+            labels: BTreeMap::new(),
+            registers: true,
+            client: Arc::new(client),
+            settings: ExecutorSettings { concurrency: self.concurrency, ..file.executor },
+            file: current.subscribe(),
+            may_claim: watch::channel(true).1,
+            scratch: std::path::absolute(&self.data)?.join(format!("{name}.work")),
+            running: Arc::default(),
+            unavailable: watch::Sender::default(),
+        };
+        tokio::spawn(log_unavailable(executor.unavailable.subscribe()));
+        tokio::spawn(Reloader::new(source, current, None).follow_signals());
+        tokio::spawn(announce_stop(stop.clone(), Duration::from_millis(file.executor.drain_ms)));
+        tokio::spawn(service_manager::feed_watchdog());
+        service_manager::notify("READY=1");
+        info!("worker {name} is up: {} jobs at a time, pid {}", self.concurrency, std::process::id());
+        Ok(executor.run(stop).await?)
+    }
+
+    fn credentials(
+        &self,
+        file: &ClusterFile,
+        reloads: watch::Receiver<Arc<ClusterFile>>,
+    ) -> Result<Credentials, String> {
+        let token = env::var("RAFTDECK_TOKEN").ok().filter(|token| !token.is_empty());
+        let files = match (&self.cert, &file.tls, token) {
+            (Some(certificate), _, _) => Files::beside(certificate),
+            (None, Some(tls), Some(token)) => {
+                return Credentials::with_token(&tls.certificates.join(AUTHORITIES), token.trim());
+            }
+            (None, Some(tls), None) => Files::of_client(&tls.certificates, "worker"),
+            (None, None, Some(_)) => return Err("RAFTDECK_TOKEN needs a cluster file with [tls]".into()),
+            (None, None, None) => return Ok(Credentials::None),
+        };
+        let credentials = Credentials::new(&Certificate::load(&files)?);
+        tokio::spawn(renew(credentials.clone(), files, reloads));
+        Ok(credentials)
+    }
+}
+
+/// A node on the same machine may be named after the host.
+fn default_name() -> String {
+    format!("{:.57}.worker", system::host_name().unwrap_or_default())
+}
+
+/// A second worker with the same name would remove the folders of running jobs.
+fn lock(data: &Path, name: &str) -> anyhow::Result<File> {
+    let path = data.join(format!("{name}.lock"));
+    let file = fs::create_dir_all(data).and_then(|()| File::create(&path));
+    let file = file.map_err(|error| anyhow!("{}: {error}", data.display()))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => bail!("worker {name} runs already; give this one another --name"),
+        Err(TryLockError::Error(error)) => bail!("{}: {error}", path.display()),
+    }
+}
+
+/// Reads the certificate again at each reload, and periodically.
+async fn renew(credentials: Credentials, files: Files, mut reloads: watch::Receiver<Arc<ClusterFile>>) {
+    while !matches!(timeout(CERTIFICATE_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
+        let files = files.clone();
+        match spawn_blocking(move || Certificate::load(&files)).await {
+            Ok(Ok(certificate)) => credentials.replace(&certificate),
+            Ok(Err(why)) => warn!("the certificate cannot be used; the old one stays: {why}"),
+            Err(_) => return,
+        }
+    }
+}
+
+async fn log_unavailable(mut unavailable: watch::Receiver<Unavailable>) {
+    while unavailable.changed().await.is_ok() {
+        for (name, why) in &*unavailable.borrow_and_update() {
+            warn!("cannot run handler {name}: {why}");
+        }
+    }
+}
+
+async fn announce_stop(mut stop: watch::Receiver<bool>, drain: Duration) {
+    drop(stop.wait_for(|stop| *stop).await);
+    info!("the worker stops; running jobs have {} ms to finish", drain.as_millis());
+    service_manager::stopping(drain + GIVE_BACK_TIMEOUT);
+}

@@ -1,0 +1,181 @@
+//! Reads the cluster file and the certificates again while the process runs.
+//!
+//! Invariants: a reload reads only files of this machine, and one that fails changes nothing.
+
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
+
+use raftdeck_shared::{
+    cluster::{ClusterFile, ClusterFileError, Given},
+    system::HAS_PRLIMIT,
+    wire::ReloadReply,
+};
+use serde_json::Value;
+use tokio::{
+    sync::{Notify, watch},
+    task::spawn_blocking,
+};
+use tracing::{error, info, warn};
+
+use crate::access::Tls;
+
+/// Where the settings of a process come from.
+#[derive(Clone, Debug, Default)]
+pub struct FileSource {
+    pub path: PathBuf,
+    /// The name or number of the node. A worker has none.
+    pub node: Option<String>,
+    pub given: Vec<Given>,
+    /// SIGHUP notifies this.
+    pub reload: Arc<Notify>,
+}
+
+impl FileSource {
+    /// The file that this returns has an entry for the node.
+    pub(crate) fn load(&self) -> Result<ClusterFile, ClusterFileError> {
+        let mut file = ClusterFile::load_with(&self.path, self.node.as_deref().unwrap_or_default(), &self.given)?;
+        if let Some(tls) = &mut file.tls {
+            tls.certificates = tls.folder(&self.path);
+        }
+        if let Some(node) = &self.node
+            && file.node(node).is_none()
+        {
+            let names: Vec<&str> = file.nodes.iter().map(|node| node.name.as_str()).collect();
+            let message = format!("there is no node {node:?}; it has {}", names.join(", "));
+            return Err(ClusterFileError { path: self.path.clone(), line: None, message });
+        }
+        Ok(file)
+    }
+}
+
+#[derive(Debug)]
+pub struct Reloader {
+    source: FileSource,
+    started_with: Arc<ClusterFile>,
+    current: watch::Sender<Arc<ClusterFile>>,
+    tls: Option<Arc<Tls>>,
+    /// Reloads take turns, so that an older file never replaces a newer one.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    error: Mutex<Option<String>>,
+}
+
+impl Reloader {
+    pub(crate) fn new(
+        source: FileSource,
+        current: watch::Sender<Arc<ClusterFile>>,
+        tls: Option<Arc<Tls>>,
+    ) -> Arc<Reloader> {
+        let started_with = Arc::clone(&current.borrow());
+        Arc::new(Reloader { source, started_with, current, tls, turn: Arc::default(), error: Mutex::default() })
+    }
+
+    /// Says why the files of this machine are not in use.
+    pub(crate) fn error(&self) -> Option<String> {
+        let error = self.error.lock().expect("no holder panics").clone();
+        error.or_else(|| self.tls.as_ref()?.error())
+    }
+
+    /// Reloads at each SIGHUP. Does not end.
+    pub(crate) async fn follow_signals(self: Arc<Self>) {
+        loop {
+            self.source.reload.notified().await;
+            let _ = Arc::clone(&self).reload().await; // The log has the outcome.
+        }
+    }
+
+    /// A reload that has begun is completed and logged, also if its caller leaves.
+    pub(crate) async fn reload(self: Arc<Self>) -> Result<ReloadReply, String> {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let reloading = spawn_blocking(move || {
+            let outcome = self.replace();
+            match &outcome {
+                Ok(reply) if reply.needs_restart.is_empty() => info!("{}", reply.summary()),
+                Ok(reply) => warn!("{}", reply.summary()),
+                Err(why) => error!("the reload has failed, and nothing has changed: {why}"),
+            }
+            *self.error.lock().expect("no holder panics") = outcome.as_ref().err().cloned();
+            drop(turn);
+            outcome
+        });
+        reloading.await.map_err(|error| error.to_string())?
+    }
+
+    fn replace(&self) -> Result<ReloadReply, String> {
+        let file = self.read().map_err(|error| error.to_string())?;
+        if let Some(tls) = &self.tls {
+            tls.read_again()?;
+        }
+        let file = Arc::new(file);
+        let before = self.current.send_replace(Arc::clone(&file));
+        let mut reply =
+            ReloadReply { needs_restart: needs_restart(&self.started_with, &file), ..ReloadReply::default() };
+        for (name, handler) in &file.handlers {
+            match before.handlers.get(name) {
+                None => reply.added.push(name.clone()),
+                Some(old) if old != handler => reply.changed.push(name.clone()),
+                Some(_) => {}
+            }
+        }
+        reply.removed.extend(before.handlers.keys().filter(|name| !file.handlers.contains_key(*name)).cloned());
+        Ok(reply)
+    }
+
+    fn read(&self) -> Result<ClusterFile, ClusterFileError> {
+        let file = self.source.load()?;
+        if file.cluster_id != self.started_with.cluster_id {
+            let message = format!("cluster_id is {:?}, expected {:?}", file.cluster_id, self.started_with.cluster_id);
+            return Err(ClusterFileError::at_setting(&self.source.path, &["cluster_id"], message));
+        }
+        if let Some(name) = raftdeck_executor::unenforceable(&file.handlers, HAS_PRLIMIT) {
+            let message = format!("handler {name}: limits need prlimit, which only Linux has");
+            return Err(ClusterFileError::at_setting(&self.source.path, &["handlers", name], message));
+        }
+        Ok(file)
+    }
+}
+
+/// Names the changed settings that a process reads only at its start.
+fn needs_restart(old: &ClusterFile, new: &ClusterFile) -> Vec<String> {
+    let [old, new] = [old, new].map(|file| {
+        let mut settings = serde_json::to_value(file).unwrap_or_default();
+        settings["handlers"] = Value::Null;
+        // A node learns of new and removed members from the log.
+        let stay = file.nodes.iter().filter(|node| old.by_id(node.id).is_some() && new.by_id(node.id).is_some());
+        settings["nodes"] = stay.map(|node| (node.name.clone(), serde_json::json!(node))).collect();
+        settings
+    });
+    differences("", &old, &new)
+}
+
+fn differences(path: &str, old: &Value, new: &Value) -> Vec<String> {
+    match (old, new) {
+        _ if old == new => Vec::new(),
+        (Value::Object(old_table), Value::Object(new_table)) => {
+            let keys: BTreeSet<&String> = old_table.keys().chain(new_table.keys()).collect();
+            keys.into_iter().flat_map(|key| differences(&format!("{path}.{key}"), &old[key], &new[key])).collect()
+        }
+        _ => vec![path.trim_start_matches('.').to_owned()],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::cluster::{Handler, NodeEntry};
+
+    use super::*;
+
+    #[test]
+    fn handlers_and_new_nodes_need_no_restart() {
+        let old = ClusterFile { nodes: vec![NodeEntry::default()], ..ClusterFile::default() };
+        let mut new = old.clone();
+        new.handlers.insert("report".into(), Handler::default());
+        new.nodes.push(NodeEntry { id: raftdeck_raft::NodeId(2), name: "n2".into(), ..NodeEntry::default() });
+        assert!(needs_restart(&old, &new).is_empty());
+        new.executor.concurrency += 1;
+        new.nodes[0].zone = "west".into();
+        assert_eq!(needs_restart(&old, &new), ["executor.concurrency", "nodes.n1.zone"]);
+    }
+}

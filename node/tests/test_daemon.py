@@ -1,0 +1,125 @@
+"""Reloads, removed nodes, separate workers, and what a node owes to its terminal and its service manager."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from local_cluster import BIN, TIMEOUT, Cluster, Word, until
+
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs util-linux")
+
+
+def append(file: Path, text: str) -> None:
+    file.write_text(f"{file.read_text()}\n{text}\n")
+
+
+def problems(cluster: Cluster) -> str:
+    return str(cluster.status().get("problems"))
+
+
+def node_words(cluster: Cluster, name: str) -> list[Word]:
+    return ["--cluster", cluster.folder / "cluster.toml", "--node", name, "--data", cluster.folder / name]
+
+
+def test_a_reload_changes_handlers_and_keeps_running_jobs(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1")
+    file = cluster.folder / "cluster.toml"
+    original = file.read_text()
+    pipe = cluster.folder / "pipe"
+    os.mkfifo(pipe)
+    append(file, f"[handlers.slow]\ncommand = ['cat', '{pipe}']")
+    assert cluster.run("reload") == "n1: reloaded; handlers added: slow\n"
+    cluster.run("submit", "slow", "--max-attempts", "1")
+    until(lambda: cluster.json("job", "1")["state"] == "running")
+
+    with pipe.open("w"):
+        append(file, "mistake = 1")
+        refused = cluster.call("reload", "n1")
+        assert refused.returncode == 1
+        assert f"cluster.toml:{len(file.read_text().splitlines())}:" in refused.stderr
+        until(lambda: "reload_failed" in problems(cluster))
+
+        file.write_text(original)
+        os.kill(cluster.status()["nodes"][0]["pid"], signal.SIGHUP)
+        until(lambda: "handlers removed: slow" in cluster.run("logs"))
+    until(lambda: cluster.json("job", "1")["state"] == "completed")
+    assert "there is no handler" in cluster.call("submit", "slow").stderr
+
+
+def test_jobs_wait_until_their_program_is_installed(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1")
+    program = cluster.folder / "cat"
+    append(cluster.folder / "cluster.toml", f"[handlers.late]\ncommand = ['{program}']")
+    cluster.run("reload")
+    cluster.run("submit", "late", "--max-attempts", "1")
+    until(lambda: "cannot run handler late" in problems(cluster))
+    program.symlink_to("/bin/cat")
+    until(lambda: cluster.json("job", "1")["state"] == "completed")
+
+
+def test_a_node_that_was_removed_while_it_was_down_runs_no_jobs(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "3")
+    append(cluster.folder / "cluster.toml", "[handlers.where]\ncommand = ['pwd']")
+    cluster.run("reload")
+    cluster.run("kill", "n3")
+    cluster.target = ["--connect", cluster.addresses()]
+    until(lambda: cluster.status().get("can_commit"))
+    cluster.run("remove", "n3")
+    cluster.spawn("n3", node_words(cluster, "n3"))
+    until(lambda: "was removed from the cluster" in (cluster.folder / "n3.log").read_text())
+    for _ in range(9):
+        assert "/n3/" not in cluster.run("submit", "where", "--wait")
+
+
+def test_a_worker_runs_the_handlers_of_its_own_file(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--tls")
+    cluster.run("cert", "client", "worker", "--role", "worker")
+    file = cluster.folder / "worker.toml"
+    file.write_text((cluster.folder / "cluster.toml").read_text())
+    cluster.spawn("w", ["worker", "--cluster", file, "--data", cluster.folder / "w", "--name", "w"])
+    until(lambda: cluster.json("workers")["workers"])
+    append(file, "[handlers.where]\ncommand = ['pwd']")
+    worker = cluster.children["w"]
+    worker.send_signal(signal.SIGHUP)
+    until(lambda: "where" in str(cluster.json("workers")))
+    assert "/w.work/" in cluster.run("submit", "where", "--wait")
+    worker.terminate()
+    assert worker.wait(TIMEOUT) == 0
+
+
+@on_linux
+def test_a_node_feeds_the_watchdog_and_ends_with_its_terminal(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1")
+    cluster.run("down")
+    address = f"raftdeck-test-{os.getpid()}"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{address}")
+        manager.settimeout(TIMEOUT)
+        window, terminal = os.openpty()
+        command: list[Word] = ["setsid", "--ctty", BIN / "raftdeck-node", *node_words(cluster, "n1")]
+        environment = {**os.environ, "NOTIFY_SOCKET": f"@{address}", "WATCHDOG_USEC": "400000"}
+        cluster.children["n1"] = subprocess.Popen(command, stdin=terminal, stderr=terminal, env=environment)
+        os.close(terminal)
+        until(lambda: manager.recv(100) == b"READY=1")
+        until(lambda: manager.recv(100) == b"WATCHDOG=1")
+    os.close(window)
+    assert cluster.children["n1"].wait(TIMEOUT) == 0
+
+
+@on_linux
+def test_process_1_reaps_orphans(own_cluster: Cluster) -> None:
+    namespace = ["unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"]
+    if subprocess.run([*namespace, "true"], capture_output=True).returncode != 0:
+        pytest.skip("needs a PID namespace")
+    cluster = own_cluster.up("--nodes", "1")
+    cluster.run("down")
+    script = "orphan=$(sleep 0.1 & echo $!); while [ -e /proc/$orphan ]; do sleep 0.1; done"
+    append(cluster.folder / "cluster.toml", f"[handlers.orphan]\ncommand = ['sh', '-c', '{script}']")
+    cluster.spawn("n1", node_words(cluster, "n1"), wrapper=namespace)
+    until(lambda: cluster.status().get("can_commit"))
+    cluster.run("submit", "orphan")
+    until(lambda: cluster.json("job", "1")["state"] == "completed")
