@@ -22,6 +22,15 @@ services:
     entrypoint: [raftdeck, cert, all]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs"]
 
+  # Runs handlers apart from the nodes, and has none of their keys. See docs/operations/separate-workers.md#compose.
+  worker:
+    <<: *node
+    profiles: [worker]
+    command: [worker]
+    healthcheck: { disable: true }
+    environment: { RAFTDECK_TOKEN: "${RAFTDECK_WORKER_TOKEN:-}" }
+    volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "${RAFTDECK_WORKER_CA:-./ca.crt}:/etc/raftdeck/certs/ca.crt:ro"]
+
   n1:
     <<: *node
     environment: { RAFTDECK_NODE: n1 }
