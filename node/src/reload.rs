@@ -9,7 +9,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    cluster::{ClusterFile, ClusterFileError, Given},
+    cluster::{ClusterFile, ClusterFileError, ClusterSettings, Given, RetentionScope},
     system::HAS_PRLIMIT,
     wire::ReloadReply,
 };
@@ -139,8 +139,10 @@ impl Reloader {
 
 /// Names the changed settings that a process reads only at its start.
 fn needs_restart(old: &ClusterFile, new: &ClusterFile) -> Vec<String> {
+    // The settings of the cluster never need a restart, so both files get the same ones.
+    let of_cluster = ClusterSettings::of(old, RetentionScope::Cluster);
     let [old, new] = [old, new].map(|file| {
-        let mut settings = serde_json::to_value(file).unwrap_or_default();
+        let mut settings = serde_json::to_value(of_cluster.laid_over(file)).unwrap_or_default();
         settings["handlers"] = Value::Null;
         // A node learns of new and removed members from the log.
         let stay = file.nodes.iter().filter(|node| old.by_id(node.id).is_some() && new.by_id(node.id).is_some());
@@ -168,11 +170,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handlers_and_new_nodes_need_no_restart() {
+    fn handlers_retention_and_new_nodes_need_no_restart() {
         let old = ClusterFile { nodes: vec![NodeEntry::default()], ..ClusterFile::default() };
         let mut new = old.clone();
         new.handlers.insert("report".into(), Handler::default());
         new.nodes.push(NodeEntry { id: raftdeck_raft::NodeId(2), name: "n2".into(), ..NodeEntry::default() });
+        new.keys.keep_changes += 1;
         assert!(needs_restart(&old, &new).is_empty());
         new.executor.concurrency += 1;
         new.nodes[0].zone = "west".into();
