@@ -28,6 +28,7 @@ use crate::{
     handle::{Handle, SharedTable},
     journal::Journal,
     net::transport::Links,
+    status::last_backup::LastBackup,
 };
 
 /// Time for another node to send its status.
@@ -50,6 +51,7 @@ pub struct NodeContext {
     pub faults: Arc<Faults>,
     pub free_space: Arc<FreeSpace>,
     pub latencies: Arc<Latencies>,
+    pub last_backup: Arc<LastBackup>,
     pub audit: Arc<Audit>,
     pub problems: Arc<Problems>,
     /// The busiest queues of the groups that this node leads, if there are several groups.

@@ -21,7 +21,8 @@ const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the re
 
 /// The request and the reply of calls that were added to a released service. Their methods have a default, so that an implementation of the
 /// released trait still compiles.
-const ADDED_CALLS: [(&str, &str); 3] = [
+const ADDED_CALLS: [(&str, &str); 4] = [
+    ("RecordBackupRequest", "RecordBackupReply"),
     ("SearchAuditRequest", "AuditReply"),
     ("FindKeysRequest", "KeysSummary"),
     ("ProcessLogRequest", "ProcessLogReply"),

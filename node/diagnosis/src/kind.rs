@@ -33,6 +33,7 @@ pub enum Kind {
     Silent,
     SlowLink,
     LowDisk,
+    DiskFilling,
     SlowDisk,
     SlowCommits,
     FollowerBehind,
@@ -42,6 +43,7 @@ pub enum Kind {
     Diverged,
     ClockSkew,
     CertificateExpires,
+    BackupOverdue,
     FrequentElections,
     UnknownOutcomes,
     WritesRefused,
@@ -134,6 +136,13 @@ const DESCRIPTIONS: &[Description] = &[
         remedy: "run `raftdeck purge`, lower keep_finished, or enlarge the disk",
     },
     Description {
+        kind: Kind::DiskFilling,
+        name: "disk_filling",
+        severity: Severity::Warning,
+        hint: "find what grows",
+        remedy: "find what grows on the disk; run `raftdeck purge`, or enlarge the disk",
+    },
+    Description {
         kind: Kind::SlowDisk,
         name: "slow_disk",
         severity: Severity::Warning,
@@ -195,6 +204,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Warning,
         hint: "renew it",
         remedy: "run `raftdeck cert renew`, and copy the files to the node",
+    },
+    Description {
+        kind: Kind::BackupOverdue,
+        name: "backup_overdue",
+        severity: Severity::Warning,
+        hint: "take a backup",
+        remedy: "run `raftdeck backup`, and read the log of the scheduled backup",
     },
     Description {
         kind: Kind::FrequentElections,
@@ -395,6 +411,8 @@ impl Kind {
             // One slow operation stays in the statistics of latencies for up to ten seconds.
             Kind::SlowDisk | Kind::SlowLink | Kind::SlowCommits => 12_000,
             Kind::FollowerBehind => 5_000,
+            // A node that has just started first asks its peers for a later backup.
+            Kind::BackupOverdue => 3_000,
             // An election, and the workers' search for the new leader, take less.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
             _ => 0,

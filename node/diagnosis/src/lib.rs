@@ -4,6 +4,7 @@
 //! names a [`Kind`] of problem. The [`Tracker`] reports those that have lasted, with their start times. They are then in the node's
 //! status, log and metrics. `tui/control/src/cluster/diagnosis` merges the reports of all nodes for `status`, `doctor` and the console.
 
+pub mod disk_trend;
 mod kind;
 pub mod node;
 pub mod queues;

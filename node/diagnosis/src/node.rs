@@ -11,6 +11,10 @@ const HUNG_FSYNC_MS: u64 = 2_000;
 const SLOW_COMMIT_MS: u64 = 1_000;
 const SLOW_ROUND_TRIP_MS: u64 = 100;
 const CERTIFICATE_DAYS_MIN: u64 = 14;
+const HOUR_MS: u64 = 3_600_000;
+
+/// A daily backup may be two hours late.
+const BACKUP_HOURS_MAX: u64 = 26;
 
 #[derive(Clone, Debug, Default)]
 pub struct NodeSample {
@@ -24,6 +28,8 @@ pub struct NodeSample {
     pub median_round_trips_ms: BTreeMap<u64, u64>,
     pub election_timeout_ms: u64,
     pub clock_ahead_ms: i64,
+    /// `None` if the cluster was never backed up.
+    pub backup_age_ms: Option<u64>,
     pub certificate_days_left: Option<u64>,
     pub set_aside_bytes: u64,
     pub has_faults: bool,
@@ -42,7 +48,16 @@ impl NodeSample {
     }
 
     pub fn problems(&self) -> Vec<Problem> {
-        let rules = [low_disk, slow_disk, slow_commits, clock_skew, certificate_expires, set_aside, fault_injected];
+        let rules = [
+            low_disk,
+            slow_disk,
+            slow_commits,
+            clock_skew,
+            certificate_expires,
+            backup_overdue,
+            set_aside,
+            fault_injected,
+        ];
         rules.iter().filter_map(|rule| rule(self)).chain(slow_links(self)).collect()
     }
 }
@@ -86,6 +101,12 @@ fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
         days => format!("certificate expires within {} days", days + 1),
     };
     Some(Kind::CertificateExpires.problem(sample.node, detail))
+}
+
+fn backup_overdue(sample: &NodeSample) -> Option<Problem> {
+    let hours = sample.backup_age_ms? / HOUR_MS;
+    (hours >= BACKUP_HOURS_MAX)
+        .then(|| Kind::BackupOverdue.problem(sample.node, format!("the last complete backup is {hours} hours old")))
 }
 
 fn set_aside(sample: &NodeSample) -> Option<Problem> {

@@ -44,6 +44,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Admin/FindKeys"
         | "/raftdeck.v1.Admin/SummarizeKeys" => READERS,
         "/raftdeck.v1.Admin/Backup"
+        | "/raftdeck.v1.Admin/RecordBackup"
         | "/raftdeck.v1.Groups/Place"
         | "/raftdeck.v1.Admin/TransferLeadership"
         | "/raftdeck.v1.Admin/Snapshot"

@@ -61,6 +61,7 @@ use crate::{
         state_thread::StateThread,
     },
     status::{
+        last_backup::{self, LastBackup},
         metrics::{self, Source},
         problems,
     },
@@ -192,6 +193,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         faults: Arc::clone(&faults),
         free_space,
         latencies: Arc::default(),
+        last_backup: Arc::new(LastBackup::load(&data)),
         problems: Arc::default(),
         led_queues: Arc::default(),
         is_stopping: Arc::default(),
@@ -223,6 +225,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     if groups.len() > 1 {
         tokio::spawn(controller::run(Arc::clone(&context)));
     }
+    tokio::spawn(last_backup::follow_peers(Arc::clone(&context)));
     tokio::spawn(sampler::run(groups.iter().map(|group| Arc::clone(&group.context)).collect()));
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();

@@ -1,13 +1,24 @@
 //! Whether a node can serve clients: for probes, and for the health check of a container.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, SystemTime},
+};
 
-use crate::context::NodeContext;
+use crate::{access::Tls, context::NodeContext};
 
 /// A disk that takes longer for a write hangs.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 
 const REFILLING: &str = "the replica is resyncing and does not vote yet";
+
+/// Fails if the certificate has expired. Open connections to peers outlast it, but no client can connect.
+pub(super) fn certificate(tls: Option<&Tls>) -> Result<(), String> {
+    if tls.is_some_and(|tls| tls.expires() <= SystemTime::now()) {
+        return Err("the certificate of the node has expired".into());
+    }
+    Ok(())
+}
 
 /// Whether this node can serve clients now.
 ///

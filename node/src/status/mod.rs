@@ -1,6 +1,7 @@
 //! The status of a node: one message with its state, for the console and the command line.
 
 pub mod health;
+pub mod last_backup;
 pub mod metrics;
 pub mod problems;
 
@@ -46,6 +47,7 @@ impl NodeContext {
         status.unoptimized = cfg!(debug_assertions);
         status.at_ms = wall_ms();
         status.uptime_ms = millis(self.started.elapsed());
+        status.last_backup_ms = self.last_backup.at_ms().unwrap_or(0);
         status.disk_space = Some(self.free_space.now());
         status.commit_latency = self.latencies.commit.statistics().filter(|_| status.role() == wire::Role::Leader);
         status.fsync_latency = self.latencies.fsync.statistics();

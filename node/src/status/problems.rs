@@ -12,6 +12,7 @@ use std::{
 use futures_util::future::join_all;
 use raftdeck_diagnosis::{
     Kind,
+    disk_trend::DiskTrend,
     node::NodeSample,
     replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
     scan::Scan,
@@ -62,9 +63,11 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     let context = &source.groups[0];
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
     let mut set_aside = SetAside { data, bytes: 0, reading: None };
+    let mut disk_trend = DiskTrend::default();
     loop {
         let Some(sample) = node_sample(&source, set_aside.bytes().await).await else { return };
         let mut found = sample.problems();
+        found.extend(disk_trend.problem(&sample, millis(context.started.elapsed())));
         let mut queues = Vec::new();
         // The groups take turns, so that other work runs between them.
         for (group, kept) in source.groups.iter().zip(&mut watches) {
@@ -125,6 +128,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64) -> Option<NodeSample
         median_round_trips_ms: context.book.known().iter().map(|peer| round_trip(peer.node)).collect(),
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
+        backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),
         certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
         set_aside_bytes,
         has_faults: !context.faults.active().is_empty(),

@@ -17,7 +17,7 @@ use raftdeck_control::{
     },
     text::{
         Table,
-        certificates::{Listed, days, listed, paths},
+        certificates::{DAYS_MIN, Listed, days, listed, paths},
         count, host,
     },
 };
@@ -338,6 +338,20 @@ fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<Str
         .collect())
 }
 
+/// Returns the line for a certificate that can be used now.
+fn verdict(path: &Path) -> String {
+    let chain = read_certificates(path).unwrap_or_default();
+    let ends = chain.iter().filter_map(|certificate| expires(certificate).ok());
+    // One valid authority is enough, but a chain needs all of its certificates.
+    let end = if path.ends_with(AUTHORITIES) { ends.max() } else { ends.min() };
+    match end.map(|end| days(end.duration_since(SystemTime::now()).unwrap_or_default())) {
+        Some(left) if left < DAYS_MIN => {
+            format!("{}: ok, but it expires within {}; renew it", path.display(), count(left as usize + 1, "day"))
+        }
+        _ => format!("{}: ok", path.display()),
+    }
+}
+
 fn check(folder: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
     let all = problems(folder, file)?;
     if all.iter().all(|(name, _)| name == AUTHORITIES) {
@@ -345,9 +359,8 @@ fn check(folder: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
     }
     let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));
     out.print(&json!({ "folder": folder, "certificates": json }), || {
-        let line = |(file, problem): &(String, Option<String>)| {
-            problem.clone().unwrap_or_else(|| format!("{}: ok", folder.join(file).display()))
-        };
+        let line =
+            |(file, problem): &(String, Option<String>)| problem.clone().unwrap_or_else(|| verdict(&folder.join(file)));
         Vec::from_iter(all.iter().map(line)).join("\n")
     })?;
     match all.iter().filter(|(_, problem)| problem.is_some()).count() {

@@ -1,5 +1,6 @@
 use raftdeck_diagnosis::{
     Kind,
+    disk_trend::DiskTrend,
     node::NodeSample,
     replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
 };
@@ -25,6 +26,30 @@ fn low_disk() {
         of_node(&NodeSample { disk_space: DiskSpace { free_bytes: 2, limit_bytes: 2 }, ..NodeSample::default() }),
         []
     );
+}
+
+/// Returns the first minute with a warning. The limit is 1,000 bytes.
+fn first_disk_warning(free_bytes: impl Fn(u64) -> u64) -> Option<u64> {
+    let mut trend = DiskTrend::default();
+    (0..100).find(|minute| {
+        let disk_space = DiskSpace { free_bytes: free_bytes(*minute), limit_bytes: 1_000 };
+        trend.problem(&NodeSample { disk_space, ..NodeSample::default() }, minute * 60_000).is_some()
+    })
+}
+
+#[test]
+fn only_a_fast_and_steady_fall_is_a_filling_disk() {
+    assert_eq!(first_disk_warning(|minute| 100_000 - 1_000 * minute), Some(30));
+    assert_eq!(first_disk_warning(|minute| 100_000 - 10 * minute), None);
+    assert_eq!(first_disk_warning(|minute| if minute < 35 { 100_000 } else { 2_000 }), None);
+    assert_eq!(first_disk_warning(|minute| 900 - minute), None, "low_disk reports this");
+}
+
+#[test]
+fn overdue_backup() {
+    let after = |hours: u64| of_node(&NodeSample { backup_age_ms: Some(hours * 3_600_000), ..NodeSample::default() });
+    assert_eq!(after(25), []);
+    assert_eq!(after(26), [Kind::BackupOverdue]);
 }
 
 #[test]

@@ -185,6 +185,15 @@ impl Admin for AdminService {
         self.record(&request, Asked::Backup(true), Vec::new()).around(&self.context, begin).await.map(Response::new)
     }
 
+    async fn record_backup(
+        &self,
+        _: Request<wire::RecordBackupRequest>,
+    ) -> Result<Response<wire::RecordBackupReply>, Status> {
+        let stored = self.context.last_backup.record(raftdeck_host::clock::wall_ms()).await;
+        stored.map_err(|error| Status::internal(format!("cannot store the time of the backup: {error}")))?;
+        Ok(Response::new(wire::RecordBackupReply {}))
+    }
+
     async fn summarize_keys(
         &self,
         request: Request<wire::SummarizeKeysRequest>,

@@ -171,6 +171,11 @@ impl Scrape {
             status.faults.len() as f64,
         )?;
         out.gauge("raftdeck_executor_jobs", "Jobs that the node runs", status.executing as f64)?;
+        out.gauge(
+            "raftdeck_backup_last_complete_timestamp_seconds",
+            "When the last complete backup was stored; 0 if there is none",
+            status.last_backup_ms as f64 / 1000.0,
+        )?;
         let expires = self.certificate_expires.map(|at| (Vec::new(), at));
         out.gauges("raftdeck_certificate_expires_timestamp_seconds", "When the node's certificate expires", expires)?;
         if leads {

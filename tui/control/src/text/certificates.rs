@@ -19,7 +19,7 @@ use super::{
 };
 
 /// A certificate with fewer days left is due for renewal.
-const DAYS_MIN: u32 = 30;
+pub const DAYS_MIN: u32 = 30;
 
 const SECONDS_PER_DAY: u64 = 86_400;
 
