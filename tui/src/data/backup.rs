@@ -9,16 +9,19 @@
 //! a replica is left out. If that log has no healthy replica, corrupt jobs are left out. The file records all this, so that
 //! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
 
+mod rotation;
+
 use std::{
     cmp::Reverse,
     fs::File,
-    io::{Seek as _, SeekFrom, Write as _},
+    io::{self, IsTerminal as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use anyhow::Context as _;
 use clap::Args;
+use futures_util::future::join_all;
 use raftdeck_control::{
     caller::Caller,
     cluster::{CALL_WITHIN, Target, View, groups::State, members::name, one_node, view::log_end},
@@ -53,13 +56,21 @@ const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
 /// Most ids of corrupt jobs in a line.
 const IDS_SHOWN: usize = 5;
 
+const DRAFT_PREFIX: &str = ".raftdeck-backup-";
+
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// File to write
+    /// File to write, or - for stdout; with --keep, a folder
     file: PathBuf,
     /// Replace the file if it exists, unless the copy is incomplete or was made without a quorum
     #[arg(long)]
     force: bool,
+    /// Fail and write nothing if the copy is incomplete or was made without a quorum
+    #[arg(long)]
+    require_complete: bool,
+    /// Add a dated file to the folder, and keep the newest N of this cluster; implies --require-complete
+    #[arg(long, value_name = "N", conflicts_with = "force", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
 }
 
 impl Execute for Backup {
@@ -72,17 +83,22 @@ impl Execute for Backup {
     }
 }
 
+/// A backup that has reached its destination.
+struct Stored {
+    path: PathBuf,
+    headers: Vec<BackupHeader>,
+    view: View,
+}
+
 async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
     let start = Instant::now();
-    let path = args.file.display().to_string();
-    if !args.force && args.file.exists() {
-        return Err(format!("{path} exists; --force replaces it").into());
+    let is_stdout = matches!(args.file.to_str(), Some("-" | "/dev/stdout"));
+    let Stored { path, headers, view } =
+        if is_stdout { to_stdout(target, args).await? } else { to_file(target, args).await? };
+    if first_defect(&headers).is_none() {
+        record(target, &view, out).await;
     }
-    let mut signals = Signals::of(&target.caller)?;
-    // A file that is not complete is removed when this ends, also by a signal.
-    let mut draft = new_draft(&args.file).with_context(|| path.clone())?;
-    signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
-    let headers = put_in_place(draft, args).with_context(|| path.clone())?;
+    let path = path.display().to_string();
     let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
     let (BackupHeader { groups, node, cluster_id, .. }, index) = (&headers[0], source_index(&headers[0]));
     let (node, cluster, took_ms) = (plain(node), plain(cluster_id), ms(start.elapsed()));
@@ -91,12 +107,80 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
         "file": path, "cluster": cluster, "node": node, "index": index, "jobs": jobs, "bytes": bytes, "took_ms": took_ms,
         "complete": gaps.is_empty(), "incomplete_groups": gaps,
     });
-    out.print(&json, || match groups {
+    let text = match groups {
         0 => format!(
             "{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}"
         ),
         _ => format!("{path}: {jobs} jobs of {groups} groups, {bytes} bytes, copied in {took_ms} ms{lines}"),
-    })
+    };
+    if is_stdout {
+        let summary = if out.json { json.to_string() } else { text };
+        summary.lines().for_each(|line| target.caller.tell(line));
+        return Ok(());
+    }
+    out.print(&json, || text)
+}
+
+async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
+    let name = args.file.display().to_string();
+    if args.keep.is_none() && !args.force && args.file.exists() {
+        let how = if args.file.is_dir() { "--keep N writes into a folder" } else { "--force replaces it" };
+        return Err(format!("{name} exists; {how}").into());
+    }
+    let mut signals = Signals::of(&target.caller)?;
+    // A file that is not complete is removed when this ends, also by a signal.
+    let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };
+    let mut draft = draft.with_context(|| name.clone())?;
+    let view = signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
+    let headers = verify(draft.as_file_mut(), args).with_context(|| name.clone())?;
+    let series = args.keep.map(|keep| rotation::Series::new(&args.file, &headers[0].cluster_id, keep as usize));
+    let path = series.as_ref().map_or_else(|| args.file.clone(), |series| series.path_at(now_ms()));
+    put_in_place(draft, &path, &headers, args.force).with_context(|| name.clone())?;
+    if let Some(series) = series {
+        series.prune(&path).with_context(|| format!("{} is written, but older backups remain", path.display()))?;
+    }
+    Ok(Stored { path, headers, view })
+}
+
+/// The copy goes to a temporary file first. So another node can take over from one that fails, a slow reader keeps no database
+/// frozen, and the reader gets nothing of a copy that is refused.
+async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
+    if args.keep.is_some() {
+        return Err(Failure::Usage("--keep needs a folder, not stdout".into()));
+    }
+    if !target.caller.is_command_line() || io::stdout().is_terminal() {
+        return Err(Failure::Usage("a backup is binary: redirect stdout, or name a file".into()));
+    }
+    let mut file = tempfile::tempfile().with_context(no_temporary_file)?;
+    let view = copy_all(target, &mut file).await?;
+    let headers = verify(&mut file, args)?;
+    file.rewind()?;
+    // Other commands end silently when their reader leaves. Here that would pass off a truncated backup as a success.
+    let mut stdout = io::stdout().lock();
+    io::copy(&mut file, &mut stdout).and_then(|_| stdout.flush()).context("cannot write the backup to stdout")?;
+    Ok(Stored { path: args.file.clone(), headers, view })
+}
+
+pub(super) fn no_temporary_file() -> String {
+    format!("cannot write a temporary copy in {} (TMPDIR names another folder)", std::env::temp_dir().display())
+}
+
+/// Tells the nodes of a complete backup, for their metric. One is enough, because the others learn it from that one.
+async fn record(target: &Target, view: &View, out: &Out) {
+    let mut calls = Vec::new();
+    for row in view.rows.iter().filter(|row| row.status.is_some()) {
+        calls.push(one_node::record_backup(&target.credentials, &row.member.api));
+    }
+    let replies = join_all(calls).await;
+    if replies.iter().any(Result::is_ok) {
+        return;
+    }
+    // Nodes of earlier releases have neither the call nor the metric.
+    if let Some(status) =
+        replies.into_iter().filter_map(Result::err).find(|status| status.code() != Code::Unimplemented)
+    {
+        out.warn(&format!("the backup is complete, but no node has recorded its time: {}", one_node::why(&status)));
+    }
 }
 
 /// The last entry of what was copied. The copy has one more for each corrupt job, which terminates it.
@@ -147,24 +231,39 @@ pub(super) fn corrupt_line(jobs: u64, ids: &[u64], is_final: bool) -> String {
 /// Creates a file in the same folder, which only its owner can read.
 pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    Ok(tempfile::Builder::new().prefix(".raftdeck-backup-").tempfile_in(folder)?)
+    Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(folder)?)
 }
 
-fn put_in_place(draft: NamedTempFile, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
+/// Reads the copy as a restore would.
+fn verify(file: &mut File, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
+    file.rewind()?;
+    let headers = backup::read(file, |_, _, _| Ok(()))?;
+    if let Some(defect) = first_defect(&headers)
+        && (args.require_complete || args.keep.is_some())
+    {
+        anyhow::bail!("{defect}; a complete backup is required, so nothing was written");
+    }
+    Ok(headers)
+}
+
+fn put_in_place(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], force: bool) -> anyhow::Result<()> {
     draft.as_file().sync_all()?;
-    let headers = backup::read(draft.reopen()?, |_, _, _| Ok(()))?;
-    let defect = headers.iter().zip(1..).find_map(|(header, group)| defect(header, group));
+    let defect = first_defect(headers);
     if let Some(defect) = &defect {
-        anyhow::ensure!(!args.file.exists(), "{defect}, so this file is not replaced; name a new one");
+        anyhow::ensure!(!path.exists(), "{defect}, so this file is not replaced; name a new one");
     }
     let folder = draft.path().parent().map(File::open).transpose()?;
-    if args.force && defect.is_none() {
-        draft.persist(&args.file)?
+    if force && defect.is_none() {
+        draft.persist(path)?
     } else {
-        draft.persist_noclobber(&args.file)?
+        draft.persist_noclobber(path)?
     };
     folder.map_or(Ok(()), |folder| folder.sync_all())?;
-    Ok(headers)
+    Ok(())
+}
+
+fn first_defect(headers: &[BackupHeader]) -> Option<String> {
+    headers.iter().zip(1..).find_map(|(header, group)| defect(header, group))
 }
 
 /// Says why the copy of a group may have less than an earlier backup.
@@ -178,7 +277,8 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
     }
 }
 
-async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {
+/// Returns the nodes as they were at the start.
+async fn copy_all(target: &Target, file: &mut File) -> Result<View, Failure> {
     let view = View::gather_within(target, STATUS_WITHIN).await.reached()?.listing_groups();
     let groups = view.groups();
     let mut has_copy = false;
@@ -194,7 +294,7 @@ async fn copy_all(target: &Target, file: &mut File) -> Result<(), Failure> {
         }
         has_copy |= is_copied;
     }
-    if has_copy { Ok(()) } else { Err("no node that answers has intact data to copy".into()) }
+    if has_copy { Ok(view) } else { Err("no node that answers has intact data to copy".into()) }
 }
 
 /// A node to copy from, and what to ask it for.

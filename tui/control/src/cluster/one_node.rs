@@ -64,6 +64,18 @@ pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Res
     Ok(queues)
 }
 
+pub async fn record_backup(credentials: &Credentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
+    let request = Request::new(wire::RecordBackupRequest {});
+    answer(
+        credentials,
+        api,
+        READ_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.record_backup(request).await },
+    )
+    .await
+}
+
 pub async fn inject(
     credentials: &Credentials,
     api: &str,
