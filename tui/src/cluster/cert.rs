@@ -267,8 +267,15 @@ fn refresh_machines(path: &Path, file: &ClusterFile, out: &Out) -> Result<(), Fa
     }
     machines::fill(path, file)?;
     let how =
-        "and from there to /etc/raftdeck for a service; after a change of the cluster file, restart the nodes in turn";
+        "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
     out.note(&format!("copy the folders in {} to their machines, {how}", folder.display()))
+}
+
+/// Returns the name and the role in a certificate, if it is that of a client of this cluster, under its usual file name.
+pub(super) fn client_in(folder: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
+    let identity = read_certificates(path).and_then(|chain| Identity::of(&chain[0])).ok()?;
+    let Owner::Client { name, role } = identity.owner else { return None };
+    (identity.cluster == cluster_id && Files::of_client(folder, &name).certificate == path).then_some((name, role))
 }
 
 /// Returns the names of the files that it has written.
@@ -279,12 +286,8 @@ fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Resul
         made.push(format!("node.{}", node.name));
     }
     for path in paths(folder)? {
-        let owner = read_certificates(&path).and_then(|chain| Identity::of(&chain[0]));
-        if let Ok(Identity { cluster, owner: Owner::Client { name, role } }) = owner
-            && cluster == file.cluster_id
-            && Files::of_client(folder, &name).certificate == path
-        {
-            authority.sign_client(&cluster, &name, role, lasts)?;
+        if let Some((name, role)) = client_in(folder, &path, &file.cluster_id) {
+            authority.sign_client(&file.cluster_id, &name, role, lasts)?;
             made.push(format!("client.{name}"));
         } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
             out.note(&format!("{} is not renewed: it is of no node or client of this cluster", path.display()))?;

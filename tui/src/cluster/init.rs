@@ -1,9 +1,12 @@
 //! `init`: writes all that a cluster on several machines needs, and prints the remaining steps.
 
 use std::{
+    collections::BTreeSet,
     fs,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _},
     path::{Path, PathBuf},
+    sync::mpsc,
+    thread,
     time::Duration,
 };
 
@@ -17,22 +20,23 @@ use raftdeck_control::{
         folder::new_cluster_id,
         machines,
     },
-    text::{count, duration, host, ms, shell_line, shell_path},
+    text::{certificates::paths, count, duration, host, ms, shell_line, shell_path},
 };
 use raftdeck_shared::{
-    cluster::{
-        Address, ClusterFile, ExecutorSettings, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings, check_name,
-    },
+    cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings, check_name},
     groups::GROUPS_MAX,
+    identity::Role,
 };
 use serde_json::json;
 
 use super::cert;
-use crate::Out;
+use crate::{Out, data::restore::Origin};
 
 /// The peer port and the port for metrics are so much higher than the api port.
 const PEER_OFFSET: u16 = 100;
 const METRICS_OFFSET: u16 = 200;
+
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub struct Init {
@@ -66,6 +70,12 @@ pub struct Init {
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
     handlers: Option<PathBuf>,
+    /// Restore this backup onto the machines, with its groups, handlers and settings
+    #[arg(long, value_name = "BACKUP", conflicts_with = "groups")]
+    from: Option<PathBuf>,
+    /// Folder with the old cluster's certificates; each client in it gets a new one with the same role
+    #[arg(long, value_name = "DIR", requires = "from")]
+    clients: Option<PathBuf>,
 }
 
 impl Execute for Init {
@@ -74,7 +84,11 @@ impl Execute for Init {
     const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(self, &context.out)?;
+        let origin = match &self.from {
+            Some(backup) => Some(Origin::read(backup).await?),
+            None => None,
+        };
+        run(self, origin.as_ref(), &context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -88,14 +102,47 @@ fn is_loopback(host: &str) -> bool {
     host.parse::<IpAddr>().map_or(host == "localhost", |address| address.is_loopback())
 }
 
-fn run(args: &Init, out: &Out) -> Result<(), Failure> {
-    let (file, dir) = (args.file()?, &args.output);
+/// Returns the hosts that have only IPv6 addresses. A name that does not resolve here in time counts as one with IPv4.
+fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
+    let (sender, found) = mpsc::channel();
+    for host in hosts {
+        let host = host.clone();
+        let sender = sender.clone();
+        // A lookup cannot be cancelled, so it gets a thread for which the process does not wait.
+        thread::spawn(move || {
+            let mut addresses: Vec<SocketAddr> = (host.as_str(), 0).to_socket_addrs().into_iter().flatten().collect();
+            // A machine may also know its own name as 127.0.1.1.
+            addresses.retain(|address| !address.ip().is_loopback());
+            if !addresses.is_empty() && addresses.iter().all(SocketAddr::is_ipv6) {
+                let _ = sender.send(host); // The time may be up.
+            }
+        });
+    }
+    drop(sender);
+    std::iter::from_fn(|| found.recv_timeout(LOOKUP_TIMEOUT).ok()).collect()
+}
+
+/// Returns the name and the role of each client of the old cluster.
+fn old_clients(folder: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>, String> {
+    let clients = Vec::from_iter(paths(folder)?.iter().filter_map(|path| cert::client_in(folder, path, cluster_id)));
+    if clients.is_empty() {
+        return Err(format!("--clients: {} has no client certificate of cluster {cluster_id:?}", folder.display()));
+    }
+    Ok(clients)
+}
+
+fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
+    let (file, dir) = (args.file(origin)?, &args.output);
+    let clients = match (&args.clients, origin) {
+        (Some(folder), Some(origin)) => old_clients(folder, origin.cluster_id())?,
+        _ => Vec::new(),
+    };
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{} is not empty; name another folder with --output", dir.display()).into());
     }
     let (path, was_there) = (dir.join(CLUSTER_FILE), dir.exists());
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-    if let Err(why) = write(&path, &file, &args.also) {
+    if let Err(why) = write(&path, &file, &args.also, &clients) {
         // It was empty, so that a second try finds it as the first did.
         let _ = fs::remove_dir_all(dir).and_then(|()| if was_there { fs::create_dir(dir) } else { Ok(()) });
         return Err(why.into());
@@ -104,22 +151,28 @@ fn run(args: &Init, out: &Out) -> Result<(), Failure> {
         let folder = machines::folder(&path).join(&node.name);
         json!({ "name": node.name, "api": node.api, "peer": node.peer, "folder": folder })
     });
-    let json = json!({ "cluster_id": file.cluster_id, "file": path, "nodes": Vec::from_iter(nodes) });
-    out.print(&json, || steps(&path, &file))
+    let mut json = json!({ "cluster_id": file.cluster_id, "file": path, "nodes": Vec::from_iter(nodes) });
+    if let Some(origin) = origin {
+        json["settings"] = json!(origin.notes(&file));
+    }
+    out.print(&json, || steps(&path, &file, origin))
 }
 
-fn write(path: &Path, file: &ClusterFile, also: &[String]) -> Result<(), String> {
+fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, Role)]) -> Result<(), String> {
     fs::write(path, file.to_toml()).map_err(|error| format!("{}: {error}", path.display()))?;
     let file = ClusterFile::load(path).map_err(|error| error.message)?;
     let folder = path.with_file_name(cert::FOLDER);
     let authority = Authority::create(&folder, AUTHORITY_LASTS)?;
     file.nodes.iter().try_for_each(|node| authority.sign_node(&file.cluster_id, node, also, CERTIFICATE_LASTS))?;
+    for (name, role) in clients {
+        authority.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LASTS)?;
+    }
     certificates::complete(&folder, &file)?;
     machines::fill(path, &file)
 }
 
 impl Init {
-    fn file(&self) -> Result<ClusterFile, Failure> {
+    fn file(&self, origin: Option<&Origin>) -> Result<ClusterFile, Failure> {
         let count = self.hosts.len();
         if count > NODES_MAX {
             return Err(Failure::Usage(format!("{count} hosts, the limit is {NODES_MAX}")));
@@ -136,8 +189,9 @@ impl Init {
         let (default, election_min_ms) = (Timing::default(), 4 * ms(self.round_trip));
         let election_min_ms = election_min_ms.max(default.election_min_ms);
         let heartbeat_ms = (election_min_ms / 12).max(default.heartbeat_ms);
-        let (groups, executor) = (GroupSettings::default(), ExecutorSettings::default());
-        Ok(ClusterFile {
+        let groups = GroupSettings::default();
+        let ipv6_hosts = ipv6_only(&self.hosts);
+        let mut file = ClusterFile {
             cluster_id,
             tls: Some(TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() }),
             timing: Timing { heartbeat_ms, election_min_ms, election_max_ms: 2 * election_min_ms, ..default },
@@ -145,25 +199,36 @@ impl Init {
                 1 => groups,
                 many => GroupSettings { count: many.into(), replicas: groups.replicas.min(count), ..groups },
             },
-            nodes: (0..count).map(|place| self.node(place)).collect::<Result<_, _>>().map_err(Failure::Usage)?,
+            nodes: (0..count)
+                .map(|place| self.node(place, &ipv6_hosts, origin))
+                .collect::<Result<_, _>>()
+                .map_err(Failure::Usage)?,
             handlers: self.handlers.as_deref().map(ClusterFile::load_handlers).transpose()?.unwrap_or_default(),
-            // A lease must outlast an election.
-            executor: ExecutorSettings { lease_ms: executor.lease_ms.max(8 * election_min_ms), ..executor },
             ..ClusterFile::default()
-        })
+        };
+        if let Some(origin) = origin {
+            origin.pass_on(&mut file, self.handlers.is_none())?;
+        }
+        // A lease must outlast an election.
+        file.executor.lease_ms = file.executor.lease_ms.max(8 * election_min_ms);
+        Ok(file)
     }
 
-    fn node(&self, place: usize) -> Result<NodeEntry, String> {
+    fn node(&self, place: usize, ipv6_hosts: &BTreeSet<String>, origin: Option<&Origin>) -> Result<NodeEntry, String> {
         let host = &self.hosts[place];
         // Nodes on the same machine get ports of their own.
         let earlier = self.hosts[..place].iter().filter(|other| *other == host).count() as u16;
-        let (api, etcd) = (self.base_port + earlier, self.etcd_port.map(|port| port + 10 * earlier));
-        let http = self.http_port.map(|port| port + earlier);
+        let api = self.base_port + earlier;
+        let etcd = self.etcd_port.or_else(|| origin?.port(|node| node.etcd.as_ref()));
+        let etcd = etcd.map(|port| port.saturating_add(10 * earlier));
+        let http = self.http_port.or_else(|| origin?.port(|node| node.http.as_ref()));
+        let http = http.map(|port| port.saturating_add(earlier));
         let address = |port| {
             Address::try_from(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
         };
         // A machine may know its own name as loopback, and its public address not at all.
-        let any: IpAddr = if host.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let any: IpAddr =
+            if ipv6_hosts.contains(host) { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let listen = |port| (!is_loopback(host)).then(|| SocketAddr::new(any, port));
         let local = host.parse().ok().filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST.into());
         Ok(NodeEntry {
@@ -173,29 +238,40 @@ impl Init {
             listen_api: listen(api),
             listen_peer: listen(api + PEER_OFFSET),
             listen_etcd: etcd.and_then(listen),
-            metrics: Some(SocketAddr::new(local, api + METRICS_OFFSET)),
+            metrics: listen(api + METRICS_OFFSET).or(Some(SocketAddr::new(local, api + METRICS_OFFSET))),
             ..NodeEntry::new(place as u64 + 1, address(api)?, address(api + PEER_OFFSET)?)
         })
     }
 }
 
-fn steps(path: &Path, file: &ClusterFile) -> String {
+/// Returns the command that prepares a node's data, to be followed by its start. It is empty for a cluster without a backup.
+fn restore_first(origin: Option<&Origin>, program: &str, folder: &str, node: &str, data: &str) -> String {
+    let Some(name) = origin.and_then(|origin| origin.path.file_name()) else { return String::new() };
+    let backup = shell_line(&[format!("./{}", name.to_string_lossy())]);
+    format!("{program} restore {backup} --cluster {folder}/{CLUSTER_FILE} --node {node} --data {data} && ")
+}
+
+fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
     let each = |line: &dyn Fn(&NodeEntry, &str) -> String| -> String {
         file.nodes.iter().map(|node| format!("     {}\n", line(node, &node.name))).collect()
     };
     let ports = |port: &dyn Fn(&NodeEntry) -> Vec<u16>| {
-        let ports = std::collections::BTreeSet::from_iter(file.nodes.iter().flat_map(port));
+        let ports = BTreeSet::from_iter(file.nodes.iter().flat_map(port));
         Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
     };
     let copy = each(&|node, name| {
         let from = machines::folder(path).join(name).display().to_string();
         let host = node.api.host();
         let to = if host.contains(':') { format!("[{host}]:") } else { format!("{host}:") };
-        shell_line(&["scp".into(), "-rp".into(), from, to])
+        let mut words = vec!["scp".to_owned(), "-rp".to_owned(), from];
+        words.extend(origin.map(|origin| origin.path.display().to_string()));
+        words.push(to);
+        shell_line(&words)
     });
     let by_hand = each(&|node, name| {
+        let restore = restore_first(origin, "raftdeck", name, name, &format!("{name}/data"));
         format!(
-            "raftdeck-node --cluster {name}/{CLUSTER_FILE} --node {name} --data {name}/data    # on {}",
+            "{restore}raftdeck-node --cluster {name}/{CLUSTER_FILE} --node {name} --data {name}/data    # on {}",
             node.api.host()
         )
     });
@@ -203,18 +279,23 @@ fn steps(path: &Path, file: &ClusterFile) -> String {
         let install = format!(
             "id raftdeck || sudo useradd --system --user-group raftdeck; sudo cp -r {name}/. /etc/raftdeck && sudo chown -R raftdeck: /etc/raftdeck"
         );
-        format!("{install} && sudo systemctl enable --now raftdeck@{name}    # on {}", node.api.host())
+        let restore =
+            restore_first(origin, "sudo raftdeck", "/etc/raftdeck", name, &format!("/var/lib/raftdeck/{name}"));
+        format!("{install} && {restore}sudo systemctl enable --now raftdeck@{name}    # on {}", node.api.host())
     });
     let (peer, api) = (
         ports(&|node| vec![node.peer.port()]),
         ports(&|node| node.etcd.iter().chain(&node.http).chain([&node.api]).map(Address::port).collect()),
     );
     let (nodes, cluster, keys) = (count(file.nodes.len(), "node"), shell_path(path), path.with_file_name(cert::FOLDER));
+    let metrics = ports(&|node| node.metrics.iter().map(SocketAddr::port).collect());
+    let notes: String = origin.iter().flat_map(|origin| origin.notes(file)).map(|note| note + "\n").collect();
     let warning = if file.nodes.len() < 3 { " With fewer than three, none may fail." } else { "" };
     format!(
         "Wrote {}: {nodes} with TLS.{warning}\n\
-         {} has the keys of the authority and of the client admin. It stays with you.\n\n\
-         1. Install Raftdeck on each machine. Let the machines reach each other at the TCP ports {peer} and {api}, and clients at {api}.\n\
+         {} has the keys of the authority and of the client admin. It stays with you.\n{notes}\n\
+         1. Install Raftdeck on each machine. Let the machines reach each other at the TCP ports {peer} and {api}, and clients at {api}.\n   \
+         Let only your monitoring reach {metrics}: the metrics have no TLS.\n\
          2. Copy each node's folder to its machine:\n{copy}\
          3. Start all nodes; the first election waits for them. As services, with the .deb or the tarball:\n{service}   \
          Or by hand:\n{by_hand}\

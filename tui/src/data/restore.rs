@@ -7,14 +7,17 @@
 //! keeps the settings that protect data, unless the operator drops them (`settings`).
 
 mod etcd;
+mod origin;
 mod settings;
 
 use std::{
     fs::File,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
     time::Instant,
 };
 
+use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     caller::Caller,
@@ -35,8 +38,10 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupSource},
 };
 use serde_json::json;
+use tempfile::NamedTempFile;
 
-use super::backup::{gaps, patiently};
+pub use self::origin::Origin;
+use super::backup::{gaps, no_temporary_file, patiently};
 use crate::{
     Out,
     cluster::up::{NewCluster, existing},
@@ -44,7 +49,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File written by `backup`, or by `etcdctl snapshot save`
+    /// File written by `backup`, or by `etcdctl snapshot save`; - reads stdin
     file: PathBuf,
     #[command(flatten)]
     new: NewCluster,
@@ -80,10 +85,12 @@ struct Plan {
 
 async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<(), Failure> {
     let start = Instant::now();
-    let path = args.file.clone();
+    let of_stdin = if args.file == Path::new("-") { Some(copy_stdin()?) } else { None };
+    let source = of_stdin.as_ref().map_or(&*args.file, NamedTempFile::path);
+    let path = source.to_owned();
     let convert = move || etcd::convert(&path).map_err(|error| format!("{}: {error}", path.display()));
     let of_etcd = blocking("the snapshot is read", convert).await?;
-    let backup = of_etcd.as_ref().map_or(&*args.file, |converted| converted.backup.path()).to_owned();
+    let backup = of_etcd.as_ref().map_or(source, |converted| converted.backup.path()).to_owned();
     let path = backup.clone();
     let headers = blocking("the backup is checked", move || check(&path)).await?;
     let header = &headers[0];
@@ -101,7 +108,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<()
         .into());
     }
     if !args.drop_settings && of_etcd.is_none() {
-        check_settings(args, old.as_ref(), &plan, out).await?;
+        check_settings(args, source, old.as_ref(), &plan, out).await?;
     }
     let has_users = header.source() != BackupSource::None;
     let notes = of_etcd.as_ref().map_or_else(
@@ -130,6 +137,16 @@ async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<()
     })
 }
 
+/// A restore reads its backup several times, which a pipe does not allow.
+fn copy_stdin() -> Result<NamedTempFile, Failure> {
+    if io::stdin().is_terminal() {
+        return Err(Failure::Usage("expected a backup on stdin: redirect it, or name a file".into()));
+    }
+    let mut copy = NamedTempFile::with_prefix("stdin-").with_context(no_temporary_file)?;
+    io::copy(&mut io::stdin().lock(), copy.as_file_mut()).with_context(no_temporary_file)?;
+    Ok(copy)
+}
+
 /// Runs `work` on a thread that may block.
 pub async fn blocking<T: Send + 'static>(
     what: &str,
@@ -145,12 +162,18 @@ fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
 }
 
 /// Refuses a new cluster that protects less than the old one did, and warns of other differences.
-async fn check_settings(args: &Restore, old: Option<&ClusterFile>, plan: &Plan, out: &Out) -> Result<(), Failure> {
+async fn check_settings(
+    args: &Restore,
+    source: &Path,
+    old: Option<&ClusterFile>,
+    plan: &Plan,
+    out: &Out,
+) -> Result<(), Failure> {
     let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
     // Handlers that the operator names replace those of the backup.
     losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));
     if old.is_none() && plan.file.tls.is_none() {
-        let path = args.file.clone();
+        let path = source.to_owned();
         let count = move || count_users(&path).map_err(|error| format!("{}: {error}", path.display()));
         let users = blocking("the users of the backup are read", count).await?;
         losses.extend((users > 0).then_some(settings::Loss::Users(users)));
@@ -181,7 +204,12 @@ pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFi
     let file = ClusterFile::load(path)?;
     let node = file.node(name).cloned().ok_or_else(|| format!("{}: there is no node {name:?}", path.display()))?;
     if node.joins {
-        return Err(format!("{}: {name} has joins = true, but must be one of the first members", path.display()).into());
+        let how = "delete that line on all machines, or write new files with `raftdeck init --from BACKUP`";
+        return Err(format!(
+            "{}: {name} has joins = true, but must be one of the first members; {how}",
+            path.display()
+        )
+        .into());
     }
     Ok((file, node))
 }
@@ -255,6 +283,9 @@ impl Plan {
                 directories[..place].iter().for_each(Directory::clear);
                 return Err(failed(data, &error));
             }
+        }
+        for (directory, (_, data)) in directories.iter().zip(&self.nodes) {
+            directory.give_to_owner().map_err(|e| failed(data, &e))?;
         }
         match &self.folder {
             Some(dir) if Folder::open(dir).map_or(true, |folder| folder.file != self.file) => {

@@ -9,7 +9,7 @@ use std::{
     fmt,
     fs::{self, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _},
+    os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -108,6 +108,19 @@ pub trait Files: Send + Sync + fmt::Debug {
 /// Device and inode number: they identify a file, whatever its name.
 type Inode = (u64, u64);
 
+const ROOT_USER: u32 = 0;
+
+/// Explains why the permissions of a directory cannot be set: only its owner may do that.
+fn name_owner(path: &Path, error: io::Error) -> io::Error {
+    match fs::metadata(path) {
+        Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let remedy = "give it and the files beside it to the user of the node with `chown -R`";
+            io::Error::new(error.kind(), format!("{error}: it belongs to user {}; {remedy}", metadata.uid()))
+        }
+        _ => error,
+    }
+}
+
 /// A real directory.
 #[derive(Clone, Debug)]
 pub struct Directory {
@@ -130,10 +143,34 @@ impl Directory {
         let error = StorageError::io("data directory");
         fs::create_dir_all(path).map_err(&error)?;
         let path = path.canonicalize().map_err(&error)?;
-        fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(&error)?;
+        fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(|why| error(name_owner(&path, why)))?;
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".id");
         Ok(Directory { id_file: path.with_file_name(name), path, known: Arc::default(), databases: Arc::default() })
+    }
+
+    /// Gives the files that root has written to the user of the node, who owns the directory or else its parent. Does nothing if
+    /// root owns both, or if this process may not change owners.
+    ///
+    /// # Errors
+    /// The directory cannot be read, or the disk fails.
+    pub fn give_to_owner(&self) -> io::Result<()> {
+        let mut folders = self.path.ancestors().take(2).filter_map(|folder| fs::metadata(folder).ok());
+        let Some(owner) = folders.find(|folder| folder.uid() != ROOT_USER) else { return Ok(()) };
+        let mut paths = fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        paths.extend([self.id_file.clone(), self.generation_file(), self.path.clone()]);
+        for path in paths {
+            // A link could lead to a file that is not the node's.
+            let is_meant = fs::symlink_metadata(&path)
+                .is_ok_and(|file| file.uid() == ROOT_USER && (file.is_dir() || file.nlink() == 1));
+            if is_meant
+                && let Err(error) = lchown(&path, Some(owner.uid()), Some(owner.gid()))
+                && error.kind() != io::ErrorKind::PermissionDenied
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Removes the files of a node that was never started, as far as that is possible.

@@ -1,6 +1,6 @@
 //! The folders that are copied to the machines of a cluster: `machines/NODE` beside the cluster file.
 //!
-//! Law: such a folder has no private key but that of its node.
+//! Law: such a folder has no private key but that of its node, and those of clients that the operator has put there.
 
 use std::{
     fs,
@@ -40,8 +40,24 @@ pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
             (&from.certificate, &to.certificate, 0o644),
         ];
         for (from, to, mode) in files.into_iter().filter(|(from, ..)| from.exists()) {
-            write(to, &fs::read_to_string(from).map_err(|e| format!("{}: {e}", from.display()))?, mode)?;
+            copy_file(from, to, mode)?;
+        }
+        refresh_clients(&tls.folder(path), &tls.folder(&copy))?;
+    }
+    Ok(())
+}
+
+/// Updates the clients that a machine already has, such as that of the backup timer, so that a renewal includes them.
+fn refresh_clients(from: &Path, to: &Path) -> Result<(), String> {
+    for entry in fs::read_dir(to).map_err(|e| format!("{}: {e}", to.display()))?.flatten() {
+        let original = from.join(entry.file_name());
+        if entry.file_name().to_string_lossy().starts_with("client.") && original.exists() {
+            copy_file(&original, &entry.path(), 0o600)?;
         }
     }
     Ok(())
+}
+
+fn copy_file(from: &Path, to: &Path, mode: u32) -> Result<(), String> {
+    write(to, &fs::read_to_string(from).map_err(|e| format!("{}: {e}", from.display()))?, mode)
 }

@@ -125,7 +125,9 @@ async fn run(cluster_args: &ClusterArgs, args: &Recover, out: &Out) -> Result<()
         return Err("nothing was changed; to begin the new cluster, add --accept-data-loss".into());
     }
     let (old, id) = (survivor.clone(), cluster_id.clone());
-    blocking("the new cluster is begun", move || recover(&directory, &old, &id).map_err(failed)).await?;
+    let recovered = directory.clone();
+    blocking("the new cluster is begun", move || recover(&recovered, &old, &id).map_err(failed)).await?;
+    directory.give_to_owner().map_err(|error| format!("{}: {error}", data.display()))?;
     if let Some(folder) = &folder {
         folder.change(|file| {
             file.cluster_id.clone_from(&cluster_id);

@@ -1,0 +1,67 @@
+//! The backup from which `init --from` derives a cluster file that `restore` accepts.
+
+use std::path::{Path, PathBuf, absolute};
+
+use raftdeck_control::failure::Failure;
+use raftdeck_shared::{
+    cluster::{Address, ClusterFile, GroupSettings, NodeEntry},
+    wire::{BackupHeader, BackupSource},
+};
+
+use super::{blocking, check, check_id, etcd, gaps, settings};
+
+pub struct Origin {
+    /// It is absolute, so that `scp` takes no part of it for a host or an option.
+    pub path: PathBuf,
+    headers: Vec<BackupHeader>,
+    settings: Option<ClusterFile>,
+}
+
+impl Origin {
+    /// Checks the whole file, so that a corrupt one is not copied to any machine.
+    pub async fn read(path: &Path) -> Result<Origin, Failure> {
+        let file = path.to_owned();
+        let read = move || {
+            let of_etcd = etcd::convert(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+            check(of_etcd.as_ref().map_or(&*file, |converted| converted.backup.path()))
+        };
+        let headers = blocking("the backup is checked", read).await?;
+        let settings = settings::of(&headers[0])?;
+        Ok(Origin { path: absolute(path)?, headers, settings })
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.headers[0].cluster_id
+    }
+
+    /// Returns the port of an address that the old nodes may have had.
+    pub fn port(&self, address: fn(&NodeEntry) -> Option<&Address>) -> Option<u16> {
+        self.settings.as_ref()?.nodes.iter().find_map(address).map(Address::port)
+    }
+
+    /// Gives the new cluster the groups and the settings of the old one. Its timing stays, because it suits the new network.
+    pub fn pass_on(&self, file: &mut ClusterFile, with_handlers: bool) -> Result<(), Failure> {
+        check_id(file, self.cluster_id())?;
+        let header = &self.headers[0];
+        if header.groups > 1 {
+            let usual = self.settings.as_ref().map(|old| old.groups).unwrap_or_default();
+            let replicas = file.nodes.len().min(header.replicas as usize);
+            file.groups = GroupSettings { count: header.groups as usize, replicas, ..usual };
+        }
+        if let Some(old) = &self.settings {
+            let timing = file.timing;
+            settings::take_over(old, file, with_handlers);
+            file.timing = timing;
+        }
+        Ok(())
+    }
+
+    /// Returns lines for the operator: what the backup lacks, and what the new nodes will run.
+    pub fn notes(&self, file: &ClusterFile) -> Vec<String> {
+        let (_, missing) = gaps(&self.headers);
+        let has_users = self.headers[0].source() != BackupSource::None;
+        let mut notes = settings::describe(self.settings.as_ref(), file, has_users);
+        notes.extend(missing.trim_start().lines().map(str::to_owned));
+        notes
+    }
+}
