@@ -3,7 +3,7 @@
 //! Law: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
 //! handler, which may be a password.
 
-use std::{fmt, fs, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use raftdeck_control::{
@@ -29,7 +29,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// Folder to create [default: raftdeck-doctor- and the time]
+    /// Folder to create, or - to print the files [default: raftdeck-doctor- and the time]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
 }
@@ -53,7 +53,11 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     let now = now_ms();
     let time = clock(now).split('.').next().unwrap_or_default().replace(':', "");
     let folder = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
-    fs::create_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let is_printed = folder.as_os_str() == "-";
+    if !is_printed {
+        fs::create_dir(&folder)
+            .map_err(|error| format!("{}: {error}; `--output -` prints the report", folder.display()))?;
+    }
     let view = View::gather(target).await;
     let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
     let found: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
@@ -73,6 +77,12 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
         ("certificates.json", output_of(cert::List {}, target, Format::Json).await),
         ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).await),
     ]);
+    if is_printed {
+        let sections = files.iter().map(|(name, text)| format!("==> {name} <==\n{text}"));
+        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect();
+        let json = json!({ "contents": contents, "problems": diagnosis::to_json(&findings), "sqlite": builds });
+        return out.print(&json, || Vec::from_iter(sections).join("\n"));
+    }
     for (name, text) in &files {
         let path = folder.join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;

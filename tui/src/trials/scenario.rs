@@ -75,7 +75,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Run, out: &Out) -> Result<(), Fa
     let text = library::read(name)?;
     let scenario = Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))?;
     check(&scenario).map_err(|error| format!("{name}: {error}"))?;
-    let target = &Target::find(cluster_args)?;
+    let target = &Target::find_named(cluster_args)?;
     fits(&scenario, &View::gather(target).await.reached()?).map_err(|why| format!("{name}: {why}"))?;
     if !waits_for_leader(&scenario) {
         out.note("this scenario does not begin with `lead` or `until`: it may rely on a new, simulated cluster")?;

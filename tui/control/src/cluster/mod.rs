@@ -2,6 +2,7 @@
 
 pub mod diagnosis;
 pub mod groups;
+mod installed;
 pub mod members;
 pub mod one_node;
 pub mod placing;

@@ -1,7 +1,7 @@
 //! The cluster that a command is for.
 //!
 //! The first that is given wins: `--cluster`, `--connect`, `--dir`, `RAFTDECK_CLUSTER`, `RAFTDECK_CONNECT`, `./.raftdeck`. So
-//! the command line comes before the environment.
+//! the command line comes before the environment. Without any of them, it is the cluster that is installed on this machine.
 
 use std::{
     path::{Path, PathBuf, absolute},
@@ -18,10 +18,11 @@ use raftdeck_shared::{
     wire::MemberAddress,
 };
 
+use super::installed;
 use crate::{
     caller::Caller,
     failure::{Failure, print_to_stderr},
-    launch::folder::{CLUSTER_FILE, Folder, credentials},
+    launch::folder::{CLUSTER_FILE, Folder},
 };
 
 /// How long a call to the cluster may take, elections included.
@@ -150,8 +151,20 @@ impl Target {
         !matches!(self.credentials, Credentials::None)
     }
 
-    /// The cluster that the command line or the environment names.
+    /// The cluster that the command line or the environment names, or else the one that is installed on this machine.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
+        if cluster_args.dir.is_none()
+            && let Found::Folder(dir) = cluster_args.find(&variable)
+            && !Folder::exists(&dir)
+            && let Some(file) = installed::cluster_file()?
+        {
+            return Target::find_named(&ClusterArgs { cluster: Some(file), ..cluster_args.clone() });
+        }
+        Target::find_named(cluster_args)
+    }
+
+    /// Ignores the installed cluster, which a trial must not break by accident.
+    pub fn find_named(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;
         target.ignores_environment = cluster_args.ignores_environment;
         let variable = |name| variable(name).filter(|_| !cluster_args.ignores_environment);
@@ -202,7 +215,7 @@ impl Target {
             Found::File(path) => {
                 let flags = ["--cluster".to_owned(), whole(&path)].into();
                 let file = ClusterFile::load(&path)?;
-                let credentials = credentials(&file, &path);
+                let credentials = installed::credentials(&file, &path);
                 let location = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
                 Ok(Target { folder: folder_of(&path), flags, location, credentials, ..Target::of_file(file) })
             }

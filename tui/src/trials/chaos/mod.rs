@@ -126,7 +126,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: &Out) -> Result<(), 
     };
     let target = match &own {
         Some(own) => Target::of_folder(&own.folder),
-        None => Target::find(cluster_args)?,
+        None => Target::find_named(cluster_args)?,
     };
     let Chaos { length, rate, leader_within, recover_within, .. } = *args;
     let settings = Settings {
