@@ -1,17 +1,18 @@
 rule_files: [alerts.yaml]
 tests:
-  - name: all nodes of one of two clusters go down
+  - name: all nodes of one of two clusters of a job go down
     interval: 1m
     input_series:
-      - { series: 'raftdeck_server_has_leader{job="a",instance="n1"}', values: 1x5 stale }
-      - { series: 'raftdeck_server_has_leader{job="a",instance="n2"}', values: 1x10 stale }
-      - { series: 'raftdeck_server_has_leader{job="b",instance="n1"}', values: 1x60 }
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x5 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="n2",cluster="shop"}', values: 1x10 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="s1",cluster="staging"}', values: 1x60 }
+      - { series: 'raftdeck_server_has_leader{job="pods",instance="s1"}', values: 1x60 }
     alert_rule_test:
       - { eval_time: 9m, alertname: RaftdeckAllNodesAreDown }
       - eval_time: 55m
         alertname: RaftdeckAllNodesAreDown
         exp_alerts:
-          - exp_labels: { job: a, severity: critical }
+          - exp_labels: { job: pods, cluster: shop, severity: critical }
             exp_annotations: &down
               summary: No node answers Prometheus
               description: All nodes are down, or their port for metrics cannot be reached. `raftdeck status` says which.
@@ -22,3 +23,72 @@ tests:
       - eval_time: 5m
         alertname: RaftdeckAllNodesAreDown
         exp_alerts: [{ exp_labels: { severity: critical }, exp_annotations: *down }]
+
+  - name: two namespaces have the same cluster_id, and a third cluster is restored in place
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="kubernetes",namespace="shop"}', values: 1x5 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="s1",cluster="kubernetes",namespace="staging"}', values: 1x20 }
+      - { series: 'raftdeck_build_info{job="pods",instance="r1",cluster="old"}', values: 1x5 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="r1",cluster="new"}', values: _x6 1x14 }
+      - { series: 'raftdeck_server_has_leader{job="pods",instance="r1"}', values: 1x20 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: RaftdeckAllNodesAreDown }
+      - eval_time: 15m
+        alertname: RaftdeckAllNodesAreDown
+        exp_alerts:
+          - exp_labels: { job: pods, namespace: shop, cluster: kubernetes, severity: critical }
+            exp_annotations: *down
+
+  - name: the leader of another cluster hides nothing
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_build_info{job="pods",instance="s1",cluster="staging"}', values: 1x20 }
+      - { series: 'raftdeck_server_has_leader{job="pods",instance="n1"}', values: 1x5 0x15 }
+      - { series: 'raftdeck_server_has_leader{job="pods",instance="s1"}', values: 1x20 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: RaftdeckHasNoLeader }
+      - eval_time: 10m
+        alertname: RaftdeckHasNoLeader
+        exp_alerts:
+          - exp_labels: { job: pods, cluster: shop, severity: critical }
+            exp_annotations:
+              summary: No node knows a leader
+              description: Nothing is accepted until a majority of the nodes reach each other. `raftdeck status` shows which ones are missing.
+
+  - name: one disk fills in 99 minutes, and another gets one large file
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_disk_free_bytes{job="pods",instance="n1"}', values: 100-1x99 }
+      - { series: 'raftdeck_disk_free_bytes{job="pods",instance="n2"}', values: 100x20 30x79 }
+      - { series: 'raftdeck_disk_free_limit_bytes{job="pods",instance="n1"}', values: 1x99 }
+      - { series: 'raftdeck_disk_free_limit_bytes{job="pods",instance="n2"}', values: 1x99 }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: RaftdeckDiskWillFill }
+      - eval_time: 30m
+        alertname: RaftdeckDiskWillFill
+        exp_alerts:
+          - exp_labels: { job: pods, instance: n1, severity: warning }
+            exp_annotations: { summary: n1 will be low on disk space within 4 hours }
+
+  - name: backups stop, never begin, or miss one node
+    interval: 5m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="a1",cluster="stopped"}', values: 1x400 }
+      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="a1"}', values: 60x400 }
+      - { series: 'raftdeck_build_info{job="pods",instance="b1",cluster="never"}', values: 1x400 }
+      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="b1"}', values: 0x400 }
+      - { series: 'raftdeck_build_info{job="pods",instance="c1",cluster="daily"}', values: 1x400 }
+      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="c1"}', values: 60x288 86400x112 }
+      - { series: 'raftdeck_build_info{job="pods",instance="c2",cluster="daily"}', values: 1x400 }
+      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="c2"}', values: 60x400 }
+    alert_rule_test:
+      - { eval_time: 25h, alertname: RaftdeckBackupIsOverdue }
+      - eval_time: 27h
+        alertname: RaftdeckBackupIsOverdue
+        exp_alerts:
+          - exp_labels: { job: pods, cluster: stopped, severity: warning }
+            exp_annotations: { summary: No complete backup in the last 26 hours }
+          - exp_labels: { job: pods, cluster: never, severity: warning }
+            exp_annotations: { summary: No complete backup in the last 26 hours }

@@ -3,11 +3,19 @@
 groups:
   - name: raftdeck
     rules:
+      # Clusters may share a job, so rules about a whole cluster also group by its namespace and its cluster_id. That id is the
+      # label `cluster`, or `exported_cluster` if the target has a label of the same name. This series lends it to other metrics.
+      - record: raftdeck:node
+        expr: topk by (job, instance) (1, group by (instance, job, namespace, cluster, exported_cluster) (raftdeck_build_info))
+
       # All other rules need a metric of a node that runs. The first half knows each cluster for a day. The second lasts
-      # longer, but only if no other cluster has nodes that answer.
+      # longer, but only if no other cluster has nodes that answer. A cluster whose addresses now serve a restored one is not down.
       - alert: RaftdeckAllNodesAreDown
         expr: >-
-          (group by (job) (last_over_time(raftdeck_server_has_leader[1d])) unless group by (job) (raftdeck_server_has_leader))
+          (
+            group by (job, namespace, cluster, exported_cluster) (last_over_time(raftdeck_build_info[1d]) unless on (job, instance) raftdeck_build_info)
+            unless group by (job, namespace, cluster, exported_cluster) (raftdeck_build_info)
+          )
           or on () absent(raftdeck_server_has_leader)
         for: 1m
         labels: { severity: critical }
@@ -16,7 +24,9 @@ groups:
           description: All nodes are down, or their port for metrics cannot be reached. `raftdeck status` says which.
 
       - alert: RaftdeckHasNoLeader
-        expr: max by (job) (raftdeck_server_has_leader) == 0
+        expr: >-
+          max by (job, namespace, cluster, exported_cluster)
+          (raftdeck_server_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -39,7 +49,9 @@ groups:
           description: "The leader reaches {{ $value }} more nodes than half of them. Bring the others back, or replace them."
 
       - alert: RaftdeckGroupHasNoLeader
-        expr: max by (job, group) (raftdeck_group_has_leader) == 0
+        expr: >-
+          max by (job, namespace, cluster, exported_cluster, group)
+          (raftdeck_group_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -90,6 +102,16 @@ groups:
         annotations:
           summary: "{{ $labels.to }} takes {{ $value | humanizeDuration }} to answer the leader"
 
+      # The wait is longer than the window, so that one large file is no trend.
+      - alert: RaftdeckDiskWillFill
+        expr: >-
+          predict_linear(raftdeck_disk_free_bytes[15m], 4 * 3600) < raftdeck_disk_free_limit_bytes
+          and raftdeck_disk_free_bytes >= raftdeck_disk_free_limit_bytes
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will be low on disk space within 4 hours"
+
       - alert: RaftdeckDiskIsFilling
         expr: raftdeck_disk_free_bytes < raftdeck_disk_free_limit_bytes
         labels: { severity: critical }
@@ -126,6 +148,17 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "`raftdeck cert node` makes a new one. Nodes read it without a restart."
 
+      # A cluster that was never backed up reports 0. The last line gives a new cluster time for its first backup.
+      - alert: RaftdeckBackupIsOverdue
+        expr: >-
+          time() - max by (job, namespace, cluster, exported_cluster)
+          (raftdeck_backup_last_complete_timestamp_seconds * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) > 26 * 3600
+          and group by (job, namespace, cluster, exported_cluster) (last_over_time(raftdeck_build_info[1d] offset 26h))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: No complete backup in the last 26 hours
+
       - alert: RaftdeckFaultInjected
         expr: raftdeck_faults_active > 0
         for: 10m
@@ -134,7 +167,9 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} injected faults; `raftdeck heal` ends them"
 
       - alert: RaftdeckJobsWait
-        expr: max by (job, queue) (raftdeck_job_oldest_waiting_seconds) > 600
+        expr: >-
+          max by (job, namespace, cluster, exported_cluster, queue)
+          (raftdeck_job_oldest_waiting_seconds * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) > 600
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -143,8 +178,10 @@ groups:
 
       - alert: RaftdeckJobsFail
         expr: >-
-          sum by (job, queue, handler) (rate(raftdeck_job_attempts_total{outcome="failed"}[10m]))
-          / sum by (job, queue, handler) (rate(raftdeck_job_attempts_total[10m])) > 0.5
+          sum by (job, namespace, cluster, exported_cluster, queue, handler)
+          (rate(raftdeck_job_attempts_total{outcome="failed"}[10m]) * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+          / sum by (job, namespace, cluster, exported_cluster, queue, handler)
+          (rate(raftdeck_job_attempts_total[10m]) * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -42,7 +42,8 @@ impl LastBackup {
     }
 
     pub(crate) fn at_ms(&self) -> Option<u64> {
-        Some(self.at_ms.load(Ordering::Relaxed)).filter(|at_ms| *at_ms > 0)
+        let at_ms = self.at_ms.load(Ordering::Relaxed);
+        (at_ms > 0).then_some(at_ms)
     }
 
     /// If the disk fails, the node still reports the new time until it restarts.

@@ -69,6 +69,7 @@ impl Finding {
             Kind::NoQuorum
             | Kind::NoLeader
             | Kind::GroupLost
+            | Kind::BackupOverdue
             | Kind::FrequentElections
             | Kind::UnknownOutcomes
             | Kind::SlowCommits
