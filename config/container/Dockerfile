@@ -8,7 +8,7 @@ ARG AUTHORITIES=/etc/ssl/certs/ca-certificates.crt
 RUN [ -e $AUTHORITIES ] || { apt-get update && apt-get install --yes --no-install-recommends ca-certificates; }
 ARG PROFILE=release
 COPY target/${PROFILE}/raftdeck target/${PROFILE}/raftdeck-node /usr/local/bin/
-RUN mkdir -p /image/data /image/etc/raftdeck/certs /image/tmp && \
+RUN mkdir -p /image/backups /image/data /image/etc/raftdeck/certs /image/tmp && \
     cp --dereference --parents $AUTHORITIES /image && \
     ! ldd /usr/local/bin/raftdeck* | grep "not found" && \
     ldd /usr/local/bin/raftdeck* | grep -o '/[^ :]*' | sort -u | xargs cp --dereference --parents --target-directory /image
@@ -17,7 +17,8 @@ FROM scratch
 COPY --from=files --chown=65532:65532 /image /
 ENV RAFTDECK_CLUSTER=/etc/raftdeck/cluster.toml RAFTDECK_DATA=/data/node
 USER 65532:65532
-VOLUME /data
+# The root is read-only, and `backup -` and `restore -` need room for a copy that may not fit the memory.
+VOLUME /data /tmp
 EXPOSE 7101 7201 7301
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["raftdeck-node", "health"]
 ENTRYPOINT ["raftdeck-node"]

@@ -10,6 +10,7 @@ x-node: &node
   mem_limit: ${RAFTDECK_MEMORY:-2g}
   cap_drop: [ALL]
   read_only: true
+  working_dir: /tmp
   depends_on:
     certificates: { condition: service_completed_successfully }
 
@@ -22,37 +23,49 @@ services:
     entrypoint: [raftdeck, cert, all]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs"]
 
+  # The command line, which may write certificates and backups: `docker compose run --rm admin cert renew`.
+  admin:
+    <<: *node
+    profiles: [admin]
+    restart: "no"
+    depends_on: {}
+    healthcheck: { disable: true }
+    entrypoint: [raftdeck]
+    working_dir: /backups
+    volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs", "backups:/backups"]
+
   n1:
     <<: *node
     environment: { RAFTDECK_NODE: n1 }
-    ports: ["127.0.0.1:7101:7101"]
+    ports: ["127.0.0.1:7101:7101", "127.0.0.1:7301:7301"]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs:ro", "n1:/data"]
 
   n2:
     <<: *node
     environment: { RAFTDECK_NODE: n2 }
-    ports: ["127.0.0.1:7102:7102"]
+    ports: ["127.0.0.1:7102:7102", "127.0.0.1:7302:7301"]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs:ro", "n2:/data"]
 
   n3:
     <<: *node
     environment: { RAFTDECK_NODE: n3 }
-    ports: ["127.0.0.1:7103:7103"]
+    ports: ["127.0.0.1:7103:7103", "127.0.0.1:7303:7301"]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs:ro", "n3:/data"]
 
   n4:
     <<: *node
     environment: { RAFTDECK_NODE: n4 }
-    ports: ["127.0.0.1:7104:7104"]
+    ports: ["127.0.0.1:7104:7104", "127.0.0.1:7304:7301"]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs:ro", "n4:/data"]
 
   n5:
     <<: *node
     environment: { RAFTDECK_NODE: n5 }
-    ports: ["127.0.0.1:7105:7105"]
+    ports: ["127.0.0.1:7105:7105", "127.0.0.1:7305:7301"]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs:ro", "n5:/data"]
 
 volumes:
+  backups:
   certificates:
   n1:
   n2:

@@ -17,6 +17,7 @@ spec:
       image: raftdeck
       # The image has no `sleep`. This waits for a key that no one writes.
       command: [raftdeck, keys, watch, raftdeck-console]
+      workingDir: /tmp
       env:
         - { name: RAFTDECK_CLUSTER, value: "" }
         - { name: RAFTDECK_CONNECT, value: "raftdeck.default.svc:7101" }
@@ -27,6 +28,9 @@ spec:
         capabilities: { drop: [ALL] }
       volumeMounts:
         - { name: admin, mountPath: /etc/raftdeck/certs }
+        - { name: tmp, mountPath: /tmp }
   volumes:
+    - name: tmp
+      emptyDir: {}
     - name: admin
       secret: { secretName: raftdeck-admin, defaultMode: 0440 }
