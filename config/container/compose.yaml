@@ -15,14 +15,6 @@ x-node: &node
     certificates: { condition: service_completed_successfully }
 
 services:
-  # Makes the certificates that are missing, and ends.
-  certificates:
-    <<: *node
-    restart: "no"
-    depends_on: {}
-    entrypoint: [raftdeck, cert, all]
-    volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs"]
-
   # The command line, which may write certificates and backups: `docker compose run --rm admin cert renew`.
   admin:
     <<: *node
@@ -33,6 +25,14 @@ services:
     entrypoint: [raftdeck]
     working_dir: /backups
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs", "backups:/backups"]
+
+  # Makes the certificates that are missing, and ends.
+  certificates:
+    <<: *node
+    restart: "no"
+    depends_on: {}
+    entrypoint: [raftdeck, cert, all]
+    volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs"]
 
   n1:
     <<: *node
