@@ -33,6 +33,7 @@ pub enum Kind {
     Silent,
     SlowLink,
     LowDisk,
+    DiskFilling,
     SlowDisk,
     SlowCommits,
     FollowerBehind,
@@ -45,6 +46,7 @@ pub enum Kind {
     ReloadFailed,
     HandlerUnavailable,
     Removed,
+    BackupOverdue,
     FrequentElections,
     UnknownOutcomes,
     WritesRefused,
@@ -140,6 +142,13 @@ const DESCRIPTIONS: &[Description] = &[
         remedy: "run `raftdeck purge`, lower keep_finished, or enlarge the disk",
     },
     Description {
+        kind: Kind::DiskFilling,
+        name: "disk_filling",
+        severity: Severity::Warning,
+        hint: "find what grows",
+        remedy: "find what grows on the disk; run `raftdeck purge`, or enlarge the disk",
+    },
+    Description {
         kind: Kind::SlowDisk,
         name: "slow_disk",
         severity: Severity::Warning,
@@ -222,6 +231,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Warning,
         hint: "stop it",
         remedy: "stop and disable its service, and take its addresses out of the clients' lists",
+    },
+    Description {
+        kind: Kind::BackupOverdue,
+        name: "backup_overdue",
+        severity: Severity::Warning,
+        hint: "take a backup",
+        remedy: "run `raftdeck backup`, and read the log of the scheduled backup",
     },
     Description {
         kind: Kind::FrequentElections,
@@ -445,6 +461,8 @@ impl Kind {
             // The nodes do not read their new files at the same moment.
             Kind::SettingsDiffer | Kind::HandlersDiffer | Kind::AddressesDiffer => 5_000,
             Kind::FollowerBehind => 5_000,
+            // A node that has just started first asks its peers for a later backup.
+            Kind::BackupOverdue => 3_000,
             // An election, and the workers' search for the new leader, take less.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
             _ => 0,
