@@ -47,7 +47,7 @@ pub fn show_seed(seed: u64, options: &SwarmOptions, observer: &Observer) -> Opti
                 let jobs = outcome.counts.jobs;
                 Ending {
                     ok: true,
-                    message: format!("the seed is over: no law was broken, and none of {jobs} jobs was lost"),
+                    message: format!("the seed is over: no invariant was broken, and none of {jobs} jobs was lost"),
                 }
             }
             Some(law) => Ending { ok: false, message: law.to_string() },
@@ -65,9 +65,9 @@ fn laws_and_expectations(scenario: &Scenario) -> String {
         .filter(|line| matches!(line.command, Some(Statement::Expect(_) | Statement::Until(..))))
         .count()
     {
-        0 => "no law was broken".into(),
-        1 => "no law was broken, and its expectation held".into(),
-        n => format!("no law was broken, and all {n} expectations held"),
+        0 => "no invariant was broken".into(),
+        1 => "no invariant was broken, and its expectation held".into(),
+        n => format!("no invariant was broken, and all {n} expectations held"),
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
         assert!(line("# Three nodes.") < line("crash n3") && line("crash n3") < down);
         assert!(down < line("start n3") && line("start n3") < back);
         assert!(back < line("expect leader n1: holds"));
-        let message = "the scenario is over: no law was broken, and its expectation held";
+        let message = "the scenario is over: no invariant was broken, and its expectation held";
         assert_eq!(ending, Some(Ending { ok: true, message: message.into() }));
     }
 

@@ -107,13 +107,13 @@ pub enum Violation {
     #[error("{what} has ended on {node} at least {early_ms} ms before its time")]
     EndedEarly { what: String, node: NodeId, early_ms: u64 },
     /// One of the laws in `load/features.rs`.
-    #[error("the law \"{law}\" is broken: {evidence}")]
+    #[error("the invariant \"{law}\" is broken: {evidence}")]
     Feature { law: &'static str, evidence: String },
     /// A time of a schedule is neither in its history nor missed.
     #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },
     /// One of the nine laws in `watchers/laws.rs`.
-    #[error("a watch at revision {revision} broke the law \"{law}\": {evidence}")]
+    #[error("a watch at revision {revision} broke the invariant \"{law}\": {evidence}")]
     Watch { law: &'static str, revision: i64, evidence: String },
     /// A reply or a node shows other keys than the whole operations of the log have left.
     #[error("the keys at revision {revision} are wrong: {evidence}")]

@@ -50,7 +50,7 @@ pub struct Sim {
     /// Raft groups; with several, nodes come and go and replicas move. `any`: 1 to 16, by seed
     #[arg(long, default_value_t = 1, value_parser = groups, conflicts_with = "file")]
     groups: usize,
-    /// Only these faults, by number, as a reduced seed prints them
+    /// Inject only the faults with these numbers, as printed after shrinking a failing seed
     #[arg(long, value_name = "N,..", value_delimiter = ',')]
     only: Option<Vec<u32>>,
     /// Do not reduce failing seeds to the faults they need
@@ -188,7 +188,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
         let list = |counts: &BTreeMap<&str, u64>| {
             counts.iter().map(|(kind, times)| format!("{kind} {times}")).collect::<Vec<_>>().join(", ")
         };
-        let verdict = if lines.is_empty() { "no law was broken".to_owned() } else { lines.join("\n") };
+        let verdict = if lines.is_empty() { "no invariant was broken".to_owned() } else { lines.join("\n") };
         format!(
             "{simulated}: {elections} elections, {acknowledged} requests acknowledged, {jobs} jobs\n\
              faults: {}\nreached: {}\n{verdict}",

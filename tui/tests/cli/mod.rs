@@ -173,7 +173,7 @@ fn a_simulation_without_a_terminal_prints_its_transcript() {
     assert_eq!(call(&["sim", file, "--json"]), ok("[\"cluster 1\",\"expect no leader\"]"));
     let (code, stdout, stderr) = call(&["sim", "--seed", "3", "--seconds", "1", "--nodes", "3"]);
     assert_eq!((code, stderr.as_str()), (0, ""));
-    assert!(stdout.starts_with("1 seed, ") && stdout.ends_with("no law was broken\n"), "{stdout}");
+    assert!(stdout.starts_with("1 seed, ") && stdout.ends_with("no invariant was broken\n"), "{stdout}");
 }
 
 #[test]

@@ -200,7 +200,7 @@ fn until_stops_at_the_next_event_of_its_kind() {
     assert_eq!(to("fault").1, "> crash n5");
     assert_eq!(to("event").1, "> run 100ms");
     to("fault");
-    let over = "the scenario is over: no law was broken, and its expectation held";
+    let over = "the scenario is over: no invariant was broken, and its expectation held";
     assert_eq!(toast(&console), (Tone::Good, &*format!("{over}; no fault came")));
     assert_eq!(times(&console), (1_750, 1_750));
     console.type_keys(":until fault\n");
@@ -274,7 +274,7 @@ fn a_recording_of_a_seed_shows_its_faults() {
     console.type_keys(":until fault\n");
     assert!(lines(&console).iter().any(|line| line.starts_with("> fault ")));
     console.type_keys(":until end\n");
-    assert!(toast(&console).1.starts_with("the seed is over: no law was broken"), "{:?}", toast(&console));
+    assert!(toast(&console).1.starts_with("the seed is over: no invariant was broken"), "{:?}", toast(&console));
     writer.follow(&console.model.history).unwrap();
     let records = crate::history::recording::read(&file).unwrap();
     let (_, world) = crate::history::facts::History::of_records(records.into_iter());
