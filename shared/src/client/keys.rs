@@ -73,6 +73,19 @@ impl KeyRange {
 ///
 /// A write is sent again only if it certainly had no effect. So every method fails with one of the three outcomes of
 /// [`ClientError`], and a write is never done twice.
+///
+/// # Examples
+///
+/// ```no_run
+/// use raftdeck_shared::client::{Credentials, Keys};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let keys = Keys::new(&Credentials::None, ["127.0.0.1:7101".to_owned()])?;
+/// keys.put("settings/colour", "blue").await?;
+/// println!("{:?}", keys.get("settings/colour").await?);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Keys {
     nodes: Arc<[Channel]>,

@@ -60,6 +60,27 @@ pub enum Lost {
 
 /// A key lease that is renewed in the background, and the key that it holds. If it is dropped without [`Lock::release`], the
 /// lease expires.
+///
+/// # Examples
+///
+/// ```no_run
+/// use std::time::Duration;
+///
+/// use raftdeck_shared::client::{Credentials, Keys, Lock};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let keys = Keys::new(&Credentials::None, ["127.0.0.1:7101".to_owned()])?;
+/// let mut lock = Lock::new(&keys, Duration::from_secs(10)).await?;
+/// let token = lock.acquire("nightly", "host-1", 1, |_| println!("waiting")).await?;
+/// let work = tokio::time::sleep(Duration::from_secs(3));
+/// tokio::select! {
+///     () = work => println!("done with the fencing token {token}"),
+///     why = lock.lost() => return Err(why.into()),
+/// }
+/// lock.release().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Lock {
     keys: Keys,

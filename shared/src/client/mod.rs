@@ -77,6 +77,25 @@ pub use self::{
 pub const CLAIM_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Submits, claims and manages jobs, and changes the cluster. Share it behind an `Arc`: calls run concurrently.
+///
+/// # Examples
+///
+/// ```no_run
+/// use std::time::Duration;
+///
+/// use raftdeck_shared::{client::Client, ids::JobId, wire::NewJob};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = Client::new(["127.0.0.1:7101".to_owned()])?;
+/// let timeout = Duration::from_secs(10);
+/// let job = NewJob { handler: "echo".into(), payload: "hello".into(), ..NewJob::default() };
+/// let submitted = client.submit(job, timeout).await?;
+/// if let Some(job) = client.wait(JobId(submitted.id), timeout).await? {
+///     println!("{:?}: {}", job.state(), String::from_utf8_lossy(&job.result));
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Client {
     requester: Requester,

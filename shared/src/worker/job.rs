@@ -31,6 +31,22 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 const STEP_REPORT_WITHIN: Duration = Duration::from_secs(10);
 
 /// A job that runs. It has the fields of [`wire::ClaimedJob`], such as `payload`. Clones share everything.
+///
+/// # Examples
+///
+/// ```no_run
+/// use raftdeck_shared::worker::{Job, JobError, Outcome};
+///
+/// async fn shout(job: Job) -> Outcome {
+///     if job.payload.is_empty() {
+///         return Err(JobError::Discard("the payload is empty".into()));
+///     }
+///     // A later attempt gets the recorded result instead of running the step again.
+///     let loud = job.step("upper", async { Ok(job.payload.to_ascii_uppercase().into()) }).await?;
+///     job.log("converted");
+///     Ok(loud)
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Job(Arc<Shared>);
 

@@ -124,6 +124,26 @@ impl Default for Options {
 type Handler = Arc<dyn Fn(Job) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
 /// Runs jobs with the handlers that it is given.
+///
+/// # Examples
+///
+/// ```no_run
+/// use raftdeck_shared::{
+///     client::Client,
+///     worker::{Job, Options, Outcome, Worker},
+/// };
+///
+/// async fn shout(job: Job) -> Outcome {
+///     Ok(job.payload.to_ascii_uppercase().into())
+/// }
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = Client::new(["127.0.0.1:7101".to_owned()])?;
+/// let options = Options { concurrency: 4, ..Options::default() };
+/// Worker::new("shouter-1", client, options).handle("shout", shout).run(tokio::signal::ctrl_c()).await?;
+/// # Ok(())
+/// # }
+/// ```
 pub struct Worker {
     name: String,
     client: Arc<Client>,
