@@ -78,9 +78,9 @@ const FIELDS: &[(&str, &str)] = &[
 pub(crate) struct Error {
     #[serde(skip)]
     pub(crate) status: StatusCode,
-    /// One sentence.
+    /// A one-sentence description of the error.
     error: String,
-    /// The field or the parameter that is wrong, if it is one.
+    /// The invalid field or parameter, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
 }

@@ -40,9 +40,9 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Serialize, JsonSchema)]
 struct Submitted {
     id: u64,
-    /// When it was submitted.
+    /// The state of the job when it was submitted.
     state: State,
-    /// The idempotency key was known, or another job has the unique key: this is that job.
+    /// True if an existing job with the same idempotency key or unique key was returned.
     duplicate: bool,
 }
 
@@ -78,13 +78,13 @@ async fn submit(call: Call, job: NewJob) -> Result<Submitted, Error> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Bulk {
-    /// With `Idempotency-Key`, each gets that key followed by `/` and its place.
+    /// The jobs to submit. With `Idempotency-Key`, each job's key is the header, `/`, and its position.
     jobs: Vec<NewJob>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct SubmittedBulk {
-    /// In the order of the request.
+    /// The submitted jobs, in request order.
     jobs: Vec<Submitted>,
 }
 
@@ -109,28 +109,28 @@ pub(crate) struct Listed {
     queue: String,
     handler: String,
     priority: u32,
-    /// Attempts that have begun.
+    /// The number of attempts started so far.
     attempt: u32,
     max_attempts: u32,
-    /// Of the last attempt.
+    /// The error of the last attempt.
     error: Option<String>,
     submitted_at_ms: u64,
-    /// It runs, or ran, no sooner.
+    /// The earliest time at which the job may start.
     run_at_ms: u64,
-    /// Of the last attempt.
+    /// The start time of the last attempt.
     started_at_ms: Option<u64>,
     finished_at_ms: Option<u64>,
-    /// That runs it now.
+    /// The worker that is running the job.
     worker: Option<String>,
-    /// Jobs, batches and events, such as `job 17`.
+    /// The jobs, batches and events that the job waits for, such as `job 17`.
     waits_for: Vec<String>,
-    /// The one of `waits_for` whose end has cancelled it.
+    /// The dependency in `waits_for` that caused the job to be cancelled.
     cancelled_by: Option<String>,
     batch: Option<String>,
     key: Option<String>,
     unique_key: Option<String>,
     schedule: Option<String>,
-    /// The time of its schedule for which it runs.
+    /// The scheduled time of this run, if a schedule created the job.
     scheduled_at_ms: Option<u64>,
 }
 
@@ -165,15 +165,15 @@ impl From<wire::Job> for Listed {
 struct Job {
     #[serde(flatten)]
     listed: Listed,
-    /// Null if it is not UTF-8.
+    /// The payload as text, or null if it is not UTF-8.
     payload: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
-    /// Null until the job has completed, and if it is not UTF-8.
+    /// The result as text. Null if the job has not completed or the result is not UTF-8.
     result: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
-    /// Null unless a worker has reported any.
+    /// The progress that a worker has reported, or null.
     progress: Option<Progress>,
 }
 
@@ -182,7 +182,7 @@ impl Output for Job {}
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Wait {
-    /// Answer when the job has finished, or after this time: at most `60s`.
+    /// Wait up to this long for the job to finish, at most `60s`.
     #[schemars(example = &"100ms")]
     wait: Option<String>,
 }
@@ -240,20 +240,20 @@ async fn cancel(call: Call, _: Nothing) -> Result<Changed, Error> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Retry {
-    /// Also retry the jobs that its failure has cancelled.
+    /// Also retry dependent jobs that were cancelled by the failure.
     dependents: Option<bool>,
-    /// Run a finished job now, whatever it depends on, and even if another job holds its unique key.
+    /// Run a finished job now, ignoring its dependencies and its unique key.
     force: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Retried {
     id: u64,
-    /// `blocked` if it waits again for what it depends on.
+    /// The new state: `blocked` if the job waits for its dependencies again.
     state: State,
-    /// It no longer waits for something that has not happened.
+    /// True if the retry bypassed an unmet dependency.
     overrode: bool,
-    /// The jobs that were retried with it.
+    /// The ids of dependent jobs that were also retried.
     dependents: Vec<u64>,
     /// For each dependent that stays cancelled, the reason.
     refused: Vec<String>,

@@ -14,64 +14,64 @@ use crate::{
 pub(crate) struct NewJob {
     #[schemars(example = &"echo")]
     handler: String,
-    /// `default` if it is left out.
+    /// The queue of the job. Defaults to `default`.
     queue: Option<String>,
     /// The input of the handler, at most 1 MiB.
     payload: Option<Data>,
-    /// Instead of `payload`, for bytes that are no text.
+    /// A binary payload in base64. Use instead of `payload`.
     payload_base64: Option<String>,
-    /// 0 runs first, 9 last; 5 if it is left out.
+    /// The priority: 0 runs first, 9 last. Defaults to 5.
     #[schemars(range(max = 9))]
     priority: Option<u32>,
-    /// It starts no sooner.
+    /// The earliest time at which the job may start.
     #[serde(alias = "run_at_ms")]
     run_at: Option<Moment>,
-    /// Instead of `run_at`: no sooner than this from now.
+    /// Delay the job by this long. Use instead of `run_at`.
     delay_ms: Option<u64>,
-    /// 25 if it is left out.
+    /// The maximum number of attempts. Defaults to 25.
     max_attempts: Option<u32>,
-    /// The time limit of one attempt.
+    /// The timeout for each attempt.
     timeout_ms: Option<u64>,
     /// A fixed delay between attempts, instead of a growing one.
     retry_delay_ms: Option<u64>,
-    /// It is discarded unless it starts within this time.
+    /// Discard the job unless it starts within this time.
     expires_ms: Option<u64>,
-    /// Instead of the header `Idempotency-Key`.
+    /// Makes the submit safe to repeat. An alternative to the `Idempotency-Key` header.
     idempotency_key: Option<String>,
     unique: Option<Unique>,
-    /// It starts after these have finished, and gets the results of the jobs among them.
+    /// Jobs or batches that must finish first. The job receives the results of the listed jobs.
     after: Option<Vec<After>>,
-    /// It starts after these events.
+    /// Events that must occur before the job starts.
     events: Option<Vec<String>>,
-    /// The jobs of a queue with the same key run one at a time, in their order.
+    /// The ordering key. Jobs with the same queue and key run one at a time, in order.
     key: Option<String>,
-    /// Its key takes turns with the other keys of the queue, in this proportion.
+    /// The weight of `key` for fair scheduling among the queue's keys.
     weight: Option<u32>,
-    /// It runs only on a worker with these labels.
+    /// Labels that a worker must have to run the job.
     needs: Option<Vec<String>>,
-    /// It belongs to this batch of its queue.
+    /// The batch to add the job to, within its queue.
     batch: Option<String>,
-    /// It waits until an operator unsuspends it.
+    /// Hold the job until an operator unsuspends it.
     suspended: Option<bool>,
     fence: Option<Fence>,
-    /// It is accepted although no worker has registered its handler yet.
+    /// Accept the job even if no worker has registered its handler yet.
     allow_unknown_handler: Option<bool>,
 }
 
-/// While a job holds this key, no other job of its queue gets it.
+/// A unique key, which only one job of a queue can hold at a time.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Unique {
     key: String,
-    /// `finished` (the default) or `started`.
+    /// Hold the key until the job has `finished` (the default) or `started`.
     until: Option<String>,
-    /// Instead of `until`: for this long.
+    /// Hold the key for this long. Use instead of `until`.
     period_ms: Option<u64>,
-    /// `return` the other job (the default), `reject` this one, `replace` its work, or `debounce`: replace its time, too.
+    /// If a job holds the key: `return` it (the default), `reject` the new job, `replace` it, or `debounce` (also reschedule it).
     if_exists: Option<String>,
 }
 
-/// The id of a job, or a job or a batch with what happens if it fails.
+/// A dependency: a job id, or an object with a job or a batch and a failure policy.
 #[derive(Deserialize, JsonSchema)]
 #[serde(
     untagged,
@@ -82,7 +82,7 @@ enum After {
     Id(u64),
     Job {
         job: u64,
-        /// `cancel` this job (the default), `run` it, or run it `only` then.
+        /// If the dependency fails: `cancel` this job (the default), `run` it anyway, or run it `only` in that case.
         if_failed: Option<String>,
     },
     Batch {

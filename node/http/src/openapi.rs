@@ -19,7 +19,7 @@ const ERRORS: [(u16, &str); 11] = [
     (415, "The body is not application/json"),
     (429, "A limit is reached; try again later"),
     (503, "Nothing was done, because there is no leader; try again"),
-    (504, "It may have been done"),
+    (504, "The outcome is unknown: the request may have taken effect"),
 ];
 
 pub(crate) fn describe(routes: &[Route]) -> Value {
@@ -60,7 +60,7 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
             .extend(is_in_path.then(|| json!({ "name": name, "in": "path", "required": true, "schema": schema })));
     }
     if route.rpc.starts_with("Submit") {
-        let about = "A request with the same key creates no second job, for 24 hours";
+        let about = "Repeating a request with the same key within 24 hours creates no second job";
         parameters.push(
             json!({ "name": "Idempotency-Key", "in": "header", "description": about, "schema": { "type": "string" } }),
         );

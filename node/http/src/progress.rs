@@ -21,10 +21,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Progress {
     done: u64,
-    /// 0 if the worker has not stated it.
+    /// The total units of work, or 0 if unknown.
     total: u64,
     steps: Vec<Step>,
-    /// The last 20 lines.
+    /// The last 20 lines of the job's log.
     log: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ impl From<wire::Progress> for Progress {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Step {
     name: String,
-    /// Null if it is not UTF-8.
+    /// The value as text, or null if it is not UTF-8.
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
@@ -62,13 +62,13 @@ struct Report {
     log: Option<Message>,
 }
 
-/// Later attempts get it with their claim, and can skip its work.
+/// A completed step. Later attempts receive it with their claim, so they can skip it.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct FinishedStep {
     name: String,
     value: Option<Data>,
-    /// Instead of `value`, for bytes that are no text.
+    /// A binary value in base64. Use instead of `value`.
     value_base64: Option<String>,
 }
 

@@ -35,26 +35,26 @@ fn parse(query: &str) -> Result<Query, Error> {
 struct Filter {
     /// Conditions such as `state:failed age>1h !queue:mail`.
     query: Option<String>,
-    /// One state, or several with commas between them.
+    /// A comma-separated list of job states.
     state: Option<String>,
     queue: Option<String>,
     handler: Option<String>,
     batch: Option<String>,
-    /// A part of the error, in any case.
+    /// Text that the error must contain, ignoring case.
     error: Option<String>,
-    /// A part of the payload, in any case.
+    /// Text that the payload must contain, ignoring case.
     payload: Option<String>,
-    /// 50 if it is left out.
+    /// The maximum number of jobs per page. Defaults to 50.
     #[schemars(range(min = 1, max = 1000))]
     limit: Option<u32>,
-    /// The `next_before` of the last page.
+    /// The `next_before` of the previous page.
     before: Option<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Page {
     jobs: Vec<Listed>,
-    /// Null on the last page. Another page may have fewer jobs than the limit, or none.
+    /// The cursor for the next page, or null on the last. A short or empty page does not mean the end.
     next_before: Option<u64>,
 }
 
@@ -88,18 +88,18 @@ async fn list(call: Call, filter: Filter) -> Result<Page, Error> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Counted {
-    /// All jobs if it is left out.
+    /// The query that selects the jobs to count. Defaults to all jobs.
     query: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Summary {
     jobs: u64,
-    /// The 1000 largest, the largest first.
+    /// Counts by state, handler and error: up to 1000 groups, the largest first.
     groups: Vec<Group>,
     /// The number of jobs in further groups.
     other_jobs: u64,
-    /// Binds a cancel, a retry or a purge with the same query to the jobs that were counted.
+    /// Pass this to a cancel, retry or purge with the same query to affect only the counted jobs.
     as_of: String,
 }
 
@@ -108,9 +108,9 @@ struct Group {
     jobs: u64,
     state: State,
     handler: String,
-    /// Their error, with a `*` for what varies.
+    /// The error that the jobs share, with `*` for the parts that vary.
     pattern: Option<String>,
-    /// The id of one of the newest, and its error.
+    /// The id of a recent job in this group. `error` is that job's error.
     newest: u64,
     error: Option<String>,
 }
@@ -153,23 +153,23 @@ async fn summary(call: Call, Counted { query }: Counted) -> Result<Summary, Erro
 struct Matching {
     #[schemars(example = &"queue:mail age>1h")]
     query: String,
-    /// From a summary with the same query: only the jobs that it has counted are affected.
+    /// The `as_of` of a summary with the same query. Limits the action to the jobs that were counted.
     as_of: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RetryMatching {
-    /// If it names no state, the discarded jobs.
+    /// The query that selects the jobs. Without a state, it selects discarded jobs.
     #[schemars(example = &"queue:mail error:timeout")]
     query: String,
-    /// From a summary with the same query: only the jobs that it has counted are affected.
+    /// The `as_of` of a summary with the same query. Limits the action to the jobs that were counted.
     as_of: Option<String>,
-    /// Maximum of jobs a second; 100 if it is left out.
+    /// The maximum number of jobs to retry per second. Defaults to 100.
     rate: Option<std::num::NonZeroU32>,
-    /// Also retry the jobs that their failure has cancelled.
+    /// Also retry dependent jobs that were cancelled by the failures.
     dependents: Option<bool>,
-    /// Run them whatever they depend on, and even if another job holds their unique key.
+    /// Run the jobs now, ignoring their dependencies and unique keys.
     force: Option<bool>,
 }
 
@@ -179,7 +179,7 @@ struct Acted {
     done: u64,
     /// The number of matching jobs that were left alone: they were refused, had changed, or are newer than `as_of`.
     skipped: u64,
-    /// The further jobs that were retried with them.
+    /// The ids of dependent jobs that were also retried.
     dependents: Vec<u64>,
     /// Why jobs were not retried.
     refused: Vec<String>,

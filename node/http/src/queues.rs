@@ -36,7 +36,7 @@ pub enum WantedQueues {
 pub struct QueueDepth {
     pub name: String,
     pub paused: bool,
-    /// Jobs whose time has come, also those that a pause, a limit or an ordering key holds back.
+    /// The number of due jobs, including those held back by a pause, a limit or an ordering key.
     pub available: u64,
     pub running: u64,
     pub scheduled: u64,
@@ -50,15 +50,15 @@ impl Output for QueueDepth {}
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Position {
-    /// The `next_after` of the last page.
+    /// The `next_after` of the previous page.
     after: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Queues {
-    /// At most 1000.
+    /// One page of up to 1000 queues.
     queues: Vec<QueueDepth>,
-    /// Null on the last page.
+    /// The cursor for the next page, or null on the last.
     next_after: Option<String>,
 }
 

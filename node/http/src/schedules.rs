@@ -43,7 +43,7 @@ struct Schedule {
     queue: String,
     overlap: String,
     catch_up: String,
-    /// Null if it is paused or has ended.
+    /// The time of the next run. Null if the schedule is paused or has ended.
     next_ms: Option<u64>,
     paused: bool,
     /// The reason for the pause.
@@ -51,9 +51,9 @@ struct Schedule {
     last_job: Option<u64>,
     last_state: Option<State>,
     last_error: Option<String>,
-    /// Its next three times. Empty in a list.
+    /// The times of the next three runs. Empty when listing schedules.
     upcoming_ms: Vec<u64>,
-    /// Its last 1000 times, the earliest first. Empty in a list.
+    /// The last 1000 runs, oldest first. Empty when listing schedules.
     history: Vec<Fire>,
 }
 
@@ -98,7 +98,7 @@ impl From<wire::ScheduleStatus> for Schedule {
 
 #[derive(Serialize, JsonSchema)]
 struct Schedules {
-    /// By name.
+    /// The schedules, sorted by name.
     schedules: Vec<Schedule>,
 }
 
@@ -117,22 +117,22 @@ async fn get(call: Call, _: Nothing) -> Result<Schedule, Error> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NewSchedule {
-    /// Five fields, six with the second first, a word such as `@daily`, or an interval such as `@every 90m`.
+    /// A cron expression: five fields, six with leading seconds, or a shorthand such as `@daily` or `@every 90m`.
     #[schemars(example = &"0 6 * * mon-fri")]
     cron: String,
-    /// Such as `Europe/Berlin`; UTC if it is left out.
+    /// The time zone, such as `Europe/Berlin`. Defaults to UTC.
     time_zone: Option<String>,
-    /// Without `run_at`, an idempotency key, a fence, or single jobs to wait for.
+    /// The job to submit on each run. It cannot have `run_at`, an idempotency key, a fence, or job ids in `after`.
     job: NewJob,
-    /// While the last job has not finished: `skip` (the default), `allow` or `cancel`.
+    /// If the previous run has not finished: `skip` the new run (the default), `allow` both, or `cancel` the previous one.
     overlap: Option<String>,
-    /// Which missed times run: `last` (the default), `none` or `all`.
+    /// Which missed runs to make up: `last` (the default), `none` or `all`.
     catch_up: Option<String>,
-    /// Not those that are longer ago; an hour if it is left out.
+    /// Skip missed runs that are older than this. Defaults to one hour.
     catch_up_ms: Option<u64>,
-    /// Each job waits for a part of this time.
+    /// Delay each job by a random time up to this long.
     jitter_ms: Option<u64>,
-    /// Times of day that a clock change leaves out or repeats run `once` (the default), `skip` or `twice`.
+    /// How to run a time that daylight saving skips or repeats: `once` (the default), `skip` or `twice`.
     clock_change: Option<String>,
     #[serde(alias = "start_ms")]
     start: Option<Moment>,
@@ -142,11 +142,11 @@ struct NewSchedule {
 
 #[derive(Serialize, JsonSchema)]
 struct ScheduleChanged {
-    /// False if the schedule was so before.
+    /// False if the request changed nothing.
     changed: bool,
-    /// Null if it is paused, has ended or was removed.
+    /// The time of the next run. Null if the schedule is paused, has ended or was removed.
     next_ms: Option<u64>,
-    /// The jobs that a backfill has submitted.
+    /// The number of jobs that a backfill submitted.
     submitted: u64,
 }
 
@@ -190,7 +190,7 @@ async fn remove(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Pause {
-    /// The reason.
+    /// The reason for the pause.
     note: Option<String>,
 }
 
@@ -206,7 +206,7 @@ async fn resume(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {
 #[serde(deny_unknown_fields)]
 struct Backfill {
     from: Moment,
-    /// Now if it is left out.
+    /// The end of the period to backfill. Defaults to now.
     to: Option<Moment>,
 }
 

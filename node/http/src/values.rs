@@ -15,12 +15,12 @@ use crate::error::Error;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Nothing {}
 
-/// A string stands for its text, and any other value for its JSON, byte for byte.
+/// Any JSON value. A string is stored as its text; any other value is stored as JSON, byte for byte.
 #[derive(Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub(crate) struct Data(#[schemars(with = "serde_json::Value")] Box<RawValue>);
 
-/// A text for people. What is not valid Unicode, such as half an emoji, is replaced.
+/// Human-readable text. Invalid Unicode, such as a lone surrogate, is replaced.
 #[derive(JsonSchema)]
 #[schemars(inline)]
 pub(crate) struct Message(pub(crate) String);

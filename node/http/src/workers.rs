@@ -36,15 +36,15 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Worker {
-    /// Jobs can be submitted for these from now on.
+    /// The handlers that the worker runs. Once registered, they accept jobs.
     handlers: Vec<String>,
-    /// Each with the number of jobs that need it and may run at a time; 0 is no limit.
+    /// The worker's labels, each with a concurrency limit for the jobs that need it; 0 means no limit.
     labels: Option<BTreeMap<String, u32>>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Registered {
-    /// An operator lets this worker get no new jobs.
+    /// True if an operator has stopped this worker from getting new jobs.
     quiet: bool,
 }
 
@@ -62,15 +62,15 @@ async fn register(call: Call, Worker { handlers, labels }: Worker) -> Result<Reg
 struct Claim {
     #[schemars(example = &"w1")]
     worker: String,
-    /// What it can run; `["*"]` is every handler of its `queues`.
+    /// The handlers that the worker can run; `["*"]` means every handler in `queues`.
     handlers: Vec<String>,
-    /// All if it is left out.
+    /// The queues to claim from. Defaults to all.
     queues: Option<Vec<String>>,
-    /// 1 if it is left out.
+    /// The maximum number of jobs to claim. Defaults to 1.
     max_jobs: Option<u32>,
-    /// 30 s if it is left out.
+    /// The duration of the lease. Defaults to 30 s.
     lease_ms: Option<u64>,
-    /// Wait for a job for this long, or 30 s if that is shorter.
+    /// How long to wait for a job (long polling). Capped at 30 s.
     wait_ms: Option<u64>,
     /// Take one job of each queue in turn, instead of the most urgent ones of all.
     round_robin: Option<bool>,
@@ -78,7 +78,7 @@ struct Claim {
 
 #[derive(Serialize, JsonSchema)]
 struct Claimed {
-    /// Empty if none came in time.
+    /// The claimed jobs. Empty if none became available in time.
     jobs: Vec<ClaimedJob>,
 }
 
@@ -91,11 +91,11 @@ struct ClaimedJob {
     token: u64,
     queue: String,
     handler: String,
-    /// Null if it is not UTF-8.
+    /// The payload as text, or null if it is not UTF-8.
     payload: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
-    /// From 1.
+    /// The number of this attempt, starting at 1.
     attempt: u32,
     max_attempts: u32,
     /// Send a heartbeat well before this time has passed.
@@ -103,9 +103,9 @@ struct ClaimedJob {
     /// The attempt ends after this time, even with heartbeats.
     timeout_ms: Option<u64>,
     schedule: Option<String>,
-    /// The time of its schedule for which it runs.
+    /// The scheduled time of this run, if a schedule created the job.
     scheduled_at_ms: Option<u64>,
-    /// The jobs of its `after`.
+    /// The jobs that this job depends on through `after`.
     parents: Vec<Parent>,
     /// The steps that earlier attempts have reported.
     steps: Vec<Step>,
@@ -115,7 +115,7 @@ struct ClaimedJob {
 struct Parent {
     id: u64,
     state: State,
-    /// Null unless it has completed, if it is not UTF-8, and beyond 2 MiB for all parents.
+    /// The parent's result. Null if it did not complete, if the result is not UTF-8, or once all results exceed 2 MiB.
     result: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
@@ -167,7 +167,7 @@ async fn claim(call: Call, claim: Claim) -> Result<Claimed, Error> {
 #[serde(deny_unknown_fields)]
 struct Heartbeat {
     token: u64,
-    /// From now on. Usually that of the claim.
+    /// The new duration of the lease, counted from now. Usually the same as in the claim.
     lease_ms: u64,
 }
 
@@ -175,7 +175,7 @@ struct Heartbeat {
 struct Renewed {
     /// The new end of the lease.
     deadline_ms: u64,
-    /// Stop the work, and fail or release the job.
+    /// If true, stop working, then fail or release the job.
     cancel_requested: bool,
 }
 
@@ -202,9 +202,9 @@ fn settled(id: u64, reply: wire::SettleReply) -> Result<Changed, Error> {
 #[serde(deny_unknown_fields)]
 struct Ack {
     token: u64,
-    /// At most 64 KiB.
+    /// The result of the job, at most 64 KiB.
     result: Option<Data>,
-    /// Instead of `result`, for bytes that are no text.
+    /// A binary result in base64. Use instead of `result`.
     result_base64: Option<String>,
 }
 
@@ -218,11 +218,11 @@ async fn ack(call: Call, Ack { token, result, result_base64 }: Ack) -> Result<Ch
 #[serde(deny_unknown_fields)]
 struct Fail {
     token: u64,
-    /// Its first 4 KiB are kept.
+    /// The error message, truncated to 4 KiB.
     error: Message,
-    /// Instead of the job's own delay before the next attempt.
+    /// The delay before the next attempt. Overrides the job's backoff.
     retry_after_ms: Option<u64>,
-    /// Discard the job: another attempt would be of no use.
+    /// Discard the job instead of retrying it.
     non_retryable: Option<bool>,
 }
 
@@ -240,7 +240,7 @@ async fn fail(
 #[serde(deny_unknown_fields)]
 struct Release {
     token: u64,
-    /// The job runs again no sooner.
+    /// The minimum delay before the job runs again.
     delay_ms: Option<u64>,
 }
 
