@@ -40,10 +40,10 @@ pub fn verbs() -> Verbs {
 }
 
 const FAMILIES: &[Family] = &[
-    Family { name: "schedule", help: "Submit jobs at the times of a cron expression" },
-    Family { name: "cert", help: "Make and list the certificates of a cluster with TLS" },
+    Family { name: "schedule", help: "Submit jobs on a cron schedule" },
+    Family { name: "cert", help: "Create and list TLS certificates" },
     Family { name: "user", help: "Manage the users of a cluster with TLS: roles, queues, lockouts" },
-    Family { name: "token", help: "Create and revoke tokens, with which users call without a certificate" },
+    Family { name: "token", help: "Create and revoke access tokens, an alternative to client certificates" },
     Family { name: "share", help: "Limit, list and free the memory and the backlog of users" },
 ];
 
@@ -66,33 +66,33 @@ static FIRST: &[Verb] = &[
     Verb::of::<logs::Logs>("logs", "Show node logs, merged by time"),
     Verb::of::<doctor::Doctor>(
         "doctor",
-        "Name problems with their remedies, and collect what a bug report needs in a folder, without secrets",
+        "Diagnose problems, suggest remedies, and collect a folder for a bug report, without secrets",
     ),
     Verb::of::<submit::Submit>("submit", "Submit a job, or many"),
     Verb::of::<schedule::Add>(
         "schedule add",
         "Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`",
     ),
-    Verb::of::<schedule::List>("schedule list", "List schedules and their next times"),
-    Verb::of::<schedule::History>("schedule history", "List the last 1000 scheduled times, and the job of each"),
-    Verb::of::<schedule::Pause>("schedule pause", "Pause a schedule; times that come during the pause are left out"),
+    Verb::of::<schedule::List>("schedule list", "List schedules and their next runs"),
+    Verb::of::<schedule::History>("schedule history", "List the last 1000 scheduled runs and their jobs"),
+    Verb::of::<schedule::Pause>("schedule pause", "Pause a schedule; runs that are due during the pause are skipped"),
     Verb::of::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
     Verb::of::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
-    Verb::of::<schedule::Backfill>(
-        "schedule backfill",
-        "Submit a job for each past scheduled time that has none, at most 1000",
-    ),
+    Verb::of::<schedule::Backfill>("schedule backfill", "Submit jobs for past runs that have no job, at most 1000"),
     Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
     Verb::of::<list::ShowArgs>("job", "Show a job and its history"),
     Verb::of::<queues::Queues>("queues", "List queues with job counts"),
-    Verb::of::<limits::Limits>("limits", "List queues with limits, and which jobs wait for which"),
+    Verb::of::<limits::Limits>("limits", "List queue limits and job dependencies"),
     Verb::of::<workers::Workers>("workers", "List registered workers with their handlers and labels"),
 ];
 
 /// These follow [`commands::VERBS`] in the palette and in completions.
 static LATER: &[Verb] = &[
-    Verb::of::<backup::Backup>("backup", "Back up the jobs of a running cluster to a file"),
-    Verb::of::<restore::Restore>("restore", "Prepare a new cluster with the jobs of a backup; `up` then starts it"),
+    Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
+    Verb::of::<restore::Restore>(
+        "restore",
+        "Restore a backup's jobs, keys and users into a new cluster; `up` then starts it",
+    ),
     Verb::of::<audit::Audit>(
         "audit",
         "Show the audit log: operator requests with their time, user, address, arguments and outcome",
@@ -127,7 +127,7 @@ static LATER: &[Verb] = &[
     Verb::of::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
     Verb::of::<user::RevokeToken>("token revoke", "Revoke a token"),
     Verb::of::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
-    Verb::of::<share::List>("share list", "List what each user holds and may hold"),
+    Verb::of::<share::List>("share list", "List each user's usage and limits"),
     Verb::of::<share::Free>(
         "share free",
         "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
@@ -135,12 +135,12 @@ static LATER: &[Verb] = &[
     Verb::of::<share::Remove>("share remove", "Remove the share of a user"),
     Verb::of::<recover::Recover>(
         "recover",
-        "Continue a group or a cluster from a surviving node, after most nodes are lost for good",
+        "Recover a group or a cluster from a surviving node after the majority is permanently lost",
     ),
     Verb::of::<faults::Faults>("faults", "List active and past faults, with their effect"),
     Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
-    Verb::of::<scenario::Run>("scenario", "Run a scenario on the running cluster, and judge it"),
+    Verb::of::<scenario::Run>("scenario", "Run a scenario on the running cluster and check its expectations"),
     Verb::of::<WithConsole<sim::Sim>>("sim", "Simulate a scenario, or many seeds of random faults"),
     Verb::of::<placement::Placement>(
         "placement",
@@ -153,7 +153,7 @@ static LATER: &[Verb] = &[
         "load",
         "Put a light, mixed load on a running cluster, and check that every job ends as it should",
     ),
-    Verb::of::<chaos::Chaos>("chaos", "Inject random faults while jobs run, judge the result, and write a report"),
+    Verb::of::<chaos::Chaos>("chaos", "Inject random faults while jobs run, check the result, and write a report"),
     Verb::of::<lock::Lock>("lock", "Run a command while holding a lock"),
     Verb::of::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
     Verb::of::<WithConsole<console::BareKeys>>(
@@ -162,15 +162,15 @@ static LATER: &[Verb] = &[
          Without a command, lists the key bindings of the console, as `bindings` does.",
     ),
     Verb::of::<keys::Get>("keys get", "Print keys with their values"),
-    Verb::of::<keys::put::Put>("keys put", "Give a key a value; with a command, only while the command runs"),
+    Verb::of::<keys::put::Put>("keys put", "Set a key; with a command, the key exists only while the command runs"),
     Verb::of::<keys::delete::Delete>("keys delete", "Delete keys"),
-    Verb::of::<keys::revoke::Revoke>("keys revoke", "End a lease now, and delete its keys"),
-    Verb::of::<keys::Watch>("keys watch", "Print each change of keys as it happens"),
+    Verb::of::<keys::revoke::Revoke>("keys revoke", "Revoke a lease and delete its keys"),
+    Verb::of::<keys::Watch>("keys watch", "Watch keys and print each change"),
     Verb::of::<keys::Services>("services", "List services and their addresses: the keys below services/"),
     Verb::of::<WithConsole<console::Bindings>>("bindings", "List console key bindings"),
     Verb::of::<completions::Completions>(
         "completions",
-        "Print the script that completes command lines: `source <(raftdeck completions bash)`",
+        "Print a shell completion script: `source <(raftdeck completions bash)`",
     ),
     Verb::of::<WithConsole<console::Console>>("console", "Open the console, as `raftdeck` without a command does"),
     Verb::of::<version::Version>("version", "Print the version of this program"),

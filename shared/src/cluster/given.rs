@@ -24,7 +24,7 @@ pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("allow-remote", SWITCH, "Without TLS, allow addresses that other machines can reach"),
     ("allow-plaintext", SWITCH, "Confirm that every process that reaches a port may do everything"),
     ("enable-faults", SWITCH, "Allow faults to be injected over the api"),
-    ("groups-sessions-need-group", SWITCH, "Refuse sessions without a group, as the libraries of 0.2.0 expect"),
+    ("groups-sessions-need-group", SWITCH, "Refuse sessions that name no group, for clients that rely on this"),
     ("executor-concurrency", "N", "Run at most this many jobs at a time"),
     ("executor-lease-ms", "MS", "Return the jobs of this node when it has been silent for this long"),
     ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),

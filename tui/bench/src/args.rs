@@ -29,13 +29,13 @@ pub struct Args {
     /// Open loop: send this many requests per second and count latency from when each was due
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: Option<u32>,
-    /// Jobs per bulk in w2 [default: 100]
+    /// Jobs per bulk request in w2 [default: 100]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=BULK_JOBS_MAX as i64))]
     pub batch: Option<u16>,
-    /// Most unfinished jobs at a time in w3 [default: 64]
+    /// Maximum number of unfinished jobs in w3 [default: 64]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub depth: Option<u32>,
-    /// Times that w4 kills the leader [default: 1]
+    /// Number of leader kills in w4 [default: 1]
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub kills: Option<u16>,
     /// Nodes of the temporary cluster [default: 3]

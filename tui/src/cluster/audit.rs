@@ -27,16 +27,16 @@ pub struct Audit {
     /// Show only the requests of this user
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Show only the requests whose line contains this text, in any case
+    /// Show only the requests that contain this text, ignoring case
     #[arg(long = "match", value_name = "TEXT")]
     text: Option<String>,
     /// Show only the requests with this outcome
     #[arg(long, value_parser = audit::OUTCOMES)]
     outcome: Option<String>,
-    /// Begin at this time (RFC 3339), or so long ago, such as 2h
+    /// Start at this time: RFC 3339, or an age such as 2h
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<u64>,
-    /// End at this time, or so long ago
+    /// End at this time or age
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<u64>,
     /// Show the page before the entry with this id

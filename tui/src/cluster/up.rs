@@ -84,10 +84,10 @@ pub struct NewCluster {
     /// Number of nodes that hold each group [default: 3]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
-    /// Put the nodes into this many zones, z1 and on; the replicas of a group are spread over them
+    /// Assign the nodes to this many zones (z1, z2, ..); each group's replicas are spread over them
     #[arg(long, value_name = "Z", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     zones: Option<u8>,
-    /// Move the replicas of a node that is silent for this long [default: 5m]
+    /// Move a node's replicas after it has been unreachable for this long [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     replace_after: Option<u32>,
     /// TOML file with a `[handlers.NAME]` table for each handler
@@ -357,7 +357,7 @@ fn next_steps(folder: &Folder, dir: &Path, started: usize) -> String {
 
 #[derive(Debug, Args)]
 pub struct Down {
-    /// Give running jobs back at once
+    /// Release running jobs immediately instead of waiting for them
     #[arg(long)]
     now: bool,
 }

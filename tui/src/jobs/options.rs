@@ -25,10 +25,10 @@ pub(super) struct JobArgs {
     /// Fixed delay between attempts [default: longer after each]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     retry_delay: Option<Duration>,
-    /// Time limit of one attempt
+    /// Timeout for each attempt
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     timeout: Option<Duration>,
-    /// Start no sooner than this from now or its schedule
+    /// Delay the job by this long, counted from now or from its scheduled time
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     delay: Option<Duration>,
     /// Unique key: create no new job while another job of the queue holds it
@@ -40,7 +40,7 @@ pub(super) struct JobArgs {
     /// Hold the unique key for this long instead, at most 1d
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
     unique_for: Option<Duration>,
-    /// If a job holds the unique key: return it, reject this one, replace its work, or debounce (replace its time, too)
+    /// If a job holds the unique key: return it, reject the new job, replace it, or debounce (replace and reschedule it)
     #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
     if_exists: IfExists,
     /// Start after these jobs have finished
@@ -49,16 +49,16 @@ pub(super) struct JobArgs {
     /// Start after all jobs of these batches of the queue have finished
     #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
     after_batch: Vec<String>,
-    /// If one of them does not complete: cancel this job, run it, or run it only then (cancel, run, only)
+    /// If a dependency does not complete: cancel (this job), run (anyway), or only (run only in that case)
     #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "parents")]
     if_failed: IfFailed,
     /// Start after these events, see `event`
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     after_event: Vec<String>,
-    /// Run the jobs of the queue with this key one at a time, in their order
+    /// Ordering key: jobs with the same queue and key run one at a time, in order
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
-    /// Let the key take turns with the other keys of the queue, in this proportion (1 to 1000)
+    /// Weight of this key for fair scheduling among the queue's keys (1 to 1000)
     #[arg(long, value_name = "N", requires = "key")]
     weight: Option<u32>,
     /// Add the job to this batch of the queue, see --after-batch
@@ -73,7 +73,7 @@ pub(super) struct JobArgs {
     /// Do not start before `unsuspend`
     #[arg(long, conflicts_with_all = ["parents", "after_event"])]
     suspended: bool,
-    /// Accept the job although no worker has registered its handler yet
+    /// Accept the job even if no worker has registered its handler yet
     #[arg(long)]
     allow_unknown_handler: bool,
 }

@@ -30,6 +30,8 @@ use super::{
 use crate::Out;
 
 #[derive(Clone, Debug, Args)]
+// A schedule cannot wait for single jobs. The option still parses, so that the refusal can say why.
+#[command(mut_arg("after", |option| option.hide(true)))]
 pub struct Add {
     /// Name of the schedule
     name: String,
@@ -38,22 +40,22 @@ pub struct Add {
     /// Input of each job; `-` reads stdin
     #[arg(allow_negative_numbers = true)]
     payload: Option<std::ffi::OsString>,
-    /// When: minute, hour, day, month, weekday; with six fields, the second is first. Or @daily, @hourly, @every 90m, ..
+    /// Minute, hour, day, month and weekday, optionally preceded by seconds; or @daily, @hourly, @every 90m, ..
     #[arg(long, value_name = "EXPRESSION")]
     cron: String,
     /// Time zone of the expression, such as Europe/Berlin [default: UTC]
     #[arg(long, visible_alias = "tz", value_name = "ZONE")]
     time_zone: Option<String>,
-    /// While the last job has not finished: skip, allow, or cancel it
+    /// If the previous run has not finished: skip the new run, allow both, or cancel the previous one
     #[arg(long, value_name = "POLICY", default_value = "skip")]
     overlap: Overlap,
-    /// Times missed while the cluster was down: run the last, none, or all (in turn, unless they may overlap)
+    /// Which runs to make up after downtime: last, none, or all (one at a time, unless they may overlap)
     #[arg(long, value_name = "POLICY", default_value = "last")]
     catch_up: CatchUp,
-    /// Leave out times that were missed longer ago
+    /// Skip missed runs that are older than this
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = values::duration)]
     catch_up_within: Duration,
-    /// Times of day that a clock change leaves out or repeats: run once, skip, or twice
+    /// How to run a time that daylight saving skips or repeats: once, skip, or twice
     #[arg(long, value_name = "POLICY", default_value = "once")]
     clock_change: ClockChange,
     /// Delay each job by a random time up to this long

@@ -44,7 +44,7 @@ const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
 pub struct Submit {
-    /// Handler that runs the job: echo, sleep, fail, or one of the cluster file
+    /// Handler that runs the job: echo, sleep, fail, or one from the cluster file or a worker
     handler: String,
     /// Input of the job; `-` reads stdin
     #[arg(conflicts_with_all = ["file", "bulk"], allow_negative_numbers = true)]

@@ -20,13 +20,13 @@ pub struct Put {
     /// Its new value
     #[arg(allow_hyphen_values = true)]
     value: String,
-    /// Write only if this is the revision of its last change; 0: only if it does not exist
+    /// Write only if the key was last changed at this revision; 0 means that it must not exist
     #[arg(long, value_name = "N", conflicts_with = "command", value_parser = clap::value_parser!(i64).range(0..))]
     if_revision: Option<i64>,
     /// If this machine fails while the command runs, the key expires after this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "command")]
     ttl: Duration,
-    /// Command that runs while the key exists, such as a service whose address it is
+    /// Command to run while the key exists, such as the service that the key announces
     #[arg(last = true)]
     command: Vec<OsString>,
     #[command(flatten)]

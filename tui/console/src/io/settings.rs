@@ -38,7 +38,7 @@ pub struct ConsoleArgs {
     /// Config file [default: ~/.config/raftdeck/console.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// A cluster that the config file names, with its credentials
+    /// Use a named cluster and its credentials from the config file
     #[arg(long, global = true, value_name = "NAME")]
     pub context: Option<String>,
     /// The commands that the console offers.

@@ -86,7 +86,7 @@ pub struct ClusterArgs {
     /// Client certificate, with its key and ca.crt beside it [env: RAFTDECK_CERT] [default: that of --dir or --cluster]
     #[arg(long, global = true, value_name = "FILE")]
     pub cert: Option<PathBuf>,
-    /// Authority to trust when calling with the token in RAFTDECK_TOKEN [env: RAFTDECK_CA] [default: that of --dir or --cluster]
+    /// CA certificate to trust when using the token in RAFTDECK_TOKEN [env: RAFTDECK_CA] [default: that of --dir or --cluster]
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "cert")]
     pub ca: Option<PathBuf>,
     /// File with a token, instead of RAFTDECK_TOKEN

@@ -115,7 +115,7 @@ pub static VERBS: &[Verb] = &[
     Verb::of::<Timed<disk::Disk>>("disk", "Slow down or fail a node's disk"),
     Verb::of::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)").alias("pause-node"),
     Verb::of::<Timed<clock::Clock>>("clock", "Skew a node's clock"),
-    Verb::of::<timeout::Timeout>("timeout", "Let the election timeout of a node expire now, so that it asks for votes"),
+    Verb::of::<timeout::Timeout>("timeout", "Expire a node's election timeout now, so that it starts an election"),
     Verb::of::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id"),
 ];
 

@@ -45,7 +45,7 @@ pub struct Chaos {
     /// How long faults are injected
     #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
     length: Duration,
-    /// Seed that the faults are drawn from [default: a new one]
+    /// Random seed for the faults [default: a new one]
     #[arg(long)]
     seed: Option<u64>,
     /// Start a throwaway cluster with this many nodes, instead of using a running one; its disks and members change, too
@@ -63,16 +63,16 @@ pub struct Chaos {
     /// Jobs per second, as far as the cluster keeps up
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
-    /// Time in which each group must elect a leader after faults have ended
+    /// Timeout for each group to elect a leader after the faults end
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = values::duration)]
     leader_within: Duration,
-    /// Time in which nodes must start, replicas must move or be refilled, and the last jobs must end
+    /// Timeout for nodes to start, replicas to move or resync, and the last jobs to finish
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = values::duration)]
     recover_within: Duration,
     /// Keep a minority of the nodes broken for the whole run, instead of injecting faults that heal; draw from these kinds, or from all
     #[arg(long, value_name = "KINDS", num_args = 0..=1, value_delimiter = ',')]
     broken_minority: Option<Vec<Defect>>,
-    /// Time in which each group must acknowledge a write while the minority is broken
+    /// Timeout for each group to acknowledge a write while the minority is broken
     #[arg(long, value_name = "DURATION", default_value = "15s", requires = "broken_minority", value_parser = values::duration)]
     max_outage: Duration,
     /// HTML file for the report; an older one is replaced [default: raftdeck-chaos-SEED.html]

@@ -38,7 +38,7 @@ pub struct Link {
     /// Share of messages delivered out of order
     #[arg(long, value_name = "PERCENT", group = "link fault", value_parser = percent_ppm)]
     reorder: Option<u32>,
-    /// Down and up again in each period [default: 2s]
+    /// Take the link down and up again once per period [default: 2s]
     #[arg(long, value_name = "PERIOD", group = "link fault", num_args = 0..=1, default_missing_value = "2s", value_parser = lasts)]
     flap: Option<Duration>,
     /// Affect only messages from the first node to the second

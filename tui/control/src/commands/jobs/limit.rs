@@ -20,21 +20,21 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Limit {
-    /// Name of the queue; it may be one that has had no job yet
+    /// Name of the queue; it need not exist yet
     queue: String,
-    /// Jobs that run at a time
+    /// Maximum number of running jobs
     #[arg(long, value_name = "N")]
     running: Option<u32>,
-    /// Jobs that start in a period, such as 100/1m
+    /// Rate limit for starting jobs, such as 100/1m
     #[arg(long, value_name = "N/DURATION", value_parser = rate)]
     rate: Option<Rate>,
-    /// Jobs with the same key that run at a time [default: 1]
+    /// Maximum number of running jobs per ordering key [default: 1]
     #[arg(long, value_name = "N")]
     running_per_key: Option<u32>,
-    /// Jobs with the same key that start in a period
+    /// Rate limit per ordering key
     #[arg(long, value_name = "N/DURATION", value_parser = rate)]
     rate_per_key: Option<Rate>,
-    /// Jobs that wait; beyond them, submits are refused
+    /// Maximum number of waiting jobs; further submits are refused
     #[arg(long, value_name = "N")]
     waiting: Option<u32>,
     /// Remove all limits

@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Pause {
-    /// Name of the queue; it may be one that has had no job yet
+    /// Name of the queue; it need not exist yet
     queue: String,
 }
 

@@ -28,10 +28,10 @@ pub struct Retry {
     /// Retry at most this many jobs per second
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
-    /// Also retry the jobs that their failure has cancelled; each waits for its parents again
+    /// Also retry dependent jobs that were cancelled by the failure; each waits for its parents again
     #[arg(long)]
     dependents: bool,
-    /// Run a finished job now, whatever it depends on, and even if another job holds its unique key
+    /// Run a finished job now, ignoring its dependencies and its unique key
     #[arg(long)]
     force: bool,
 }

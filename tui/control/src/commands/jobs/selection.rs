@@ -34,10 +34,10 @@ pub struct Selection {
     pub ids: Vec<u64>,
     #[command(flatten)]
     pub filter: JobFilter,
-    /// Count the jobs that match, by error, and leave them as they are
+    /// Count the matching jobs by error, without changing them
     #[arg(long, conflicts_with = "ids")]
     pub dry_run: bool,
-    /// Affect only the jobs that a dry run with the same filter has counted; its --json has this value
+    /// Affect only the jobs counted by a dry run with the same filter; take the value from its --json output
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["ids", "dry_run"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub as_of: Option<String>,

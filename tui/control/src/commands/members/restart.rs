@@ -35,10 +35,10 @@ pub struct Restart {
     /// Name of the node
     #[arg(required_unless_present = "rolling")]
     node: Option<String>,
-    /// Restart all nodes, one after the other, and those that are down first; with three or more voters, no quorum is lost
+    /// Restart all nodes one at a time, starting with any that are down; keeps the quorum with three or more voters
     #[arg(long, conflicts_with = "node")]
     rolling: bool,
-    /// With --rolling, give up if no node can be spared for this long
+    /// With --rolling, wait at most this long until a node can be stopped safely
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration, conflicts_with = "node")]
     within: Duration,
 }
