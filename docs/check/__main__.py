@@ -14,6 +14,7 @@ import limits
 import links
 import metrics
 import paths
+import releases
 import settings
 import tutorial
 import usage
@@ -23,6 +24,7 @@ from programs import Failure, Programs
 CHECKS: dict[str, Callable[[Programs], Iterable[str]]] = {
     "links": lambda _: links.check(),
     "paths": lambda _: paths.check(),
+    "releases": lambda _: releases.check(),
     "limits": lambda _: limits.check(),
     "errors": lambda _: errors.check(),
     "alerts": lambda _: alerts.check(),
