@@ -19,15 +19,10 @@ const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the re
     pub legacy: ::core::option::Option<crate::legacy::Legacy>,
 "#;
 
-/// The request and the reply of calls that were added to a released service. Their methods have a default, so that an implementation of the
+/// The requests of calls that were added to a released service. Their methods have a default, so that an implementation of the
 /// released trait still compiles.
-const ADDED_CALLS: [(&str, &str); 5] = [
-    ("RecordBackupRequest", "RecordBackupReply"),
-    ("SearchAuditRequest", "AuditReply"),
-    ("ReloadRequest", "ReloadReply"),
-    ("FindKeysRequest", "KeysSummary"),
-    ("ProcessLogRequest", "ProcessLogReply"),
-];
+const ADDED_CALLS: [&str; 5] =
+    ["RecordBackupRequest", "SearchAuditRequest", "ReloadRequest", "FindKeysRequest", "ProcessLogRequest"];
 
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -67,13 +62,17 @@ fn main() -> ExitCode {
 
 /// Gives the methods of [`ADDED_CALLS`] a body. The generator's own option for that would also change the types of streams.
 fn with_default_methods(mut code: String) -> String {
-    for (request, reply) in ADDED_CALLS {
-        let signature = format!(
-            "request: tonic::Request<super::{request}>,\n        ) -> std::result::Result<tonic::Response<super::{reply}>, tonic::Status>"
+    for request in ADDED_CALLS {
+        let parameter = format!(
+            "request: tonic::Request<super::{request}>,
+        ) ->"
         );
-        let body =
-            "{\n            Err(tonic::Status::unimplemented(\"this server does not have the call\"))\n        }";
-        code = code.replace(&format!("{signature};"), &format!("{signature} {body}"));
+        let Some(start) = code.find(&parameter) else { continue };
+        let end = start + code[start..].find(';').expect("a method without a body ends with a semicolon");
+        let body = " {
+            Err(tonic::Status::unimplemented(\"this server does not have the call\"))
+        }";
+        code.replace_range(end..=end, body);
     }
     code
 }
