@@ -40,9 +40,11 @@ def test_applied_retention_takes_effect_and_is_restored(own_cluster: Cluster, tm
     cluster.run("backup", tmp_path / "backup")
     with Cluster(tmp_path / "restored") as restored:
         restored.run("restore", tmp_path / "backup")
+        # The new file has the applied settings, and an edit of it counts from the first start.
+        edited(restored, "keep_finished = 1\n", "keep_finished = 5\n").replace(restored.folder / "cluster.toml")
         shown = restored.up().json("config", "show")
-        assert shown["version"] == 1
-        assert {"setting": "jobs.keep_finished", "value": "1"} in shown["settings"]
+        assert shown["version"] == 0
+        assert {"setting": "jobs.keep_finished", "value": "5"} in shown["settings"]
         assert shown["members"][0]["http"] != "127.0.0.1:1"
 
 

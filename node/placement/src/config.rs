@@ -27,8 +27,10 @@ impl raftdeck_machine::Table for StoredConfig {
 pub enum ConfigChange {
     Settings(String),
     Addresses(NodeId, Vec<u8>),
-    /// A restored cluster keeps the settings, but has other machines.
+    /// A cluster that is recovered from one node keeps the settings, but has other machines.
     ForgetAddresses,
+    /// A cluster that is restored from a backup follows its own files.
+    ForgetAll,
 }
 
 impl StoredConfig {
@@ -42,6 +44,7 @@ impl StoredConfig {
                 self.addresses.insert(node, addresses);
             }
             ConfigChange::ForgetAddresses => self.addresses.clear(),
+            ConfigChange::ForgetAll => *self = StoredConfig::default(),
         }
     }
 }
@@ -52,6 +55,7 @@ impl fmt::Display for ConfigChange {
             ConfigChange::Settings(_) => f.write_str("apply settings"),
             ConfigChange::Addresses(node, _) => write!(f, "change the addresses of {node}"),
             ConfigChange::ForgetAddresses => f.write_str("forget the addresses"),
+            ConfigChange::ForgetAll => f.write_str("forget the settings and the addresses"),
         }
     }
 }

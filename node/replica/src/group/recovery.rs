@@ -7,7 +7,7 @@
 //! Group 1 itself cannot take the first step, so its table changes in the second.
 
 use raftdeck_machine::{Call, Feature};
-use raftdeck_placement::{ConfigChange, Lineage, Op, PER_GENERATION, Recovery};
+use raftdeck_placement::{ConfigChange, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
 
 use super::{Command, Machine, Refused, Replica};
@@ -104,7 +104,7 @@ impl Order {
 /// of all groups there: the copies were made one after the other, so only they tell the generation of each.
 pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
     let mut ops = vec![Op::Clear];
-    ops.extend(address_reset(machine));
+    ops.extend(config_reset(machine));
     if let own @ 1.. = generation(machine.applied()) {
         ops.push(Op::Found(Origin { generation: own, id: 1 })); // The same on all nodes.
     }
@@ -116,14 +116,21 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
 
 /// Keeps a new cluster from calling the machines of the old one.
 pub(crate) fn forget_addresses(machine: &mut Machine) {
-    if let Some(reset) = address_reset(machine) {
+    if !machine.service().placement.config().addresses.is_empty() {
+        apply(machine, vec![Op::Configure(ConfigChange::ForgetAddresses)]);
+    }
+}
+
+/// Lets the files of a restored cluster decide. The operator could not change stored settings before they delete old jobs.
+pub(crate) fn forget_config(machine: &mut Machine) {
+    if let Some(reset) = config_reset(machine) {
         apply(machine, vec![reset]);
     }
 }
 
-fn address_reset(machine: &Machine) -> Option<Op> {
-    let has_addresses = !machine.service().placement.config().addresses.is_empty();
-    has_addresses.then_some(Op::Configure(ConfigChange::ForgetAddresses))
+fn config_reset(machine: &Machine) -> Option<Op> {
+    let has_config = *machine.service().placement.config() != StoredConfig::default();
+    has_config.then_some(Op::Configure(ConfigChange::ForgetAll))
 }
 
 /// Lets a new state stand for a group of which a backup has nothing, and leaves out so many ids and revisions.

@@ -134,6 +134,8 @@ pub fn restore_group(
     let term = take_state(files, own)?;
     if indexes.len() > 1 {
         recovery::resume(&mut own.machine, group, indexes);
+    } else {
+        recovery::forget_config(&mut own.machine);
     }
     Ok(begin(opened, files.group, term, members)?)
 }
@@ -151,9 +153,7 @@ fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, Backu
 
 /// Begins an empty log [`SKIPPED`] after the state of a group, with these members.
 fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
-    let machine = &mut opened.groups[group.position()].machine;
-    recovery::forget_addresses(machine);
-    machine.skip(SKIPPED);
+    opened.groups[group.position()].machine.skip(SKIPPED);
     begin_at_state(opened, group, term, members)
 }
 
@@ -231,6 +231,7 @@ pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Resu
     for entry in &found.entries {
         apply(state, machine, entry)?;
     }
+    recovery::forget_addresses(machine);
     let term = found.hard.term;
     begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
 }

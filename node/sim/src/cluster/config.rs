@@ -32,6 +32,7 @@ impl Expected {
             ConfigChange::Settings(settings) => config.settings == *settings,
             ConfigChange::Addresses(member, addresses) => config.addresses.get(member) == Some(addresses),
             ConfigChange::ForgetAddresses => config.addresses.is_empty(),
+            ConfigChange::ForgetAll => config.addresses.is_empty() && config.settings.is_empty(),
         };
         if holds { Ok(()) } else { Err(Violation::ConfigLost { node, index }) }
     }
