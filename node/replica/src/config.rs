@@ -132,12 +132,22 @@ impl ConfigSources {
         self.peers.iter().filter(|(_, peer)| peer.presence == Presence::Connected)
     }
 
-    /// The rules by which this node deletes finished jobs. It deletes none while a peer has newer settings: an emptied node may
+    fn members(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values().filter(|peer| peer.presence != Presence::NoMember)
+    }
+
+    /// Whether the log has settings that this node has not received yet, or cannot read.
+    fn lacks_settings(&self) -> bool {
+        let is_unreadable = self.version > 0 && self.stored.is_none();
+        is_unreadable || self.members().any(|peer| peer.report.version > self.version)
+    }
+
+    /// The rules by which this node deletes finished jobs. It deletes none while it lacks the newest settings: an emptied node may
     /// get the jobs of other groups before it gets group 1, and its file may keep fewer than the log does.
     #[must_use]
     pub fn retention(&self) -> JobSettings {
         let mut jobs = self.effective.jobs.clone();
-        if self.connected().any(|(_, peer)| peer.report.version > self.version) {
+        if self.lacks_settings() {
             jobs.keep_finished = u64::MAX;
             jobs.keep_finished_days = u32::MAX;
             // The queues keep their rules, because another set of them would make storage count all jobs again.
@@ -149,8 +159,7 @@ impl ConfigSources {
     /// Returns a guard that accepts the handlers of all members' files.
     #[must_use]
     pub fn guard(&self) -> Guard {
-        let members = self.peers.values().filter(|peer| peer.presence != Presence::NoMember);
-        let handlers = members.flat_map(|peer| &peer.report.handlers).chain(self.file.handlers.keys());
+        let handlers = self.members().flat_map(|peer| &peer.report.handlers).chain(self.file.handlers.keys());
         Guard::new(handlers.cloned(), &self.effective.keys)
     }
 
@@ -206,6 +215,10 @@ mod tests {
     fn a_node_deletes_nothing_until_it_has_the_settings_that_a_peer_has() {
         let mut node = keeping(5);
         node.heard(NodeId(2), Some(NodeConfig { version: 1, ..keeping(5).report() }));
+        assert_eq!(node.retention().keep_finished, u64::MAX);
+        node.set_presence(|_| Presence::Disconnected);
+        assert_eq!(node.retention().keep_finished, u64::MAX);
+        node.set_stored(&StoredConfig { version: 1, settings: "unknown = 1".into(), ..Default::default() });
         assert_eq!(node.retention().keep_finished, u64::MAX);
         node.set_stored(&StoredConfig { version: 1, settings: keeping(9).report().settings, ..Default::default() });
         assert_eq!(node.retention().keep_finished, 9);
