@@ -230,6 +230,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_history_that_was_cut_says_so() {
+        let cut = wire::Job { history_dropped: 27, ..wire::Job::default() };
+        assert!(describe(&cut).contains("older events not kept: 27"));
+        assert!(!describe(&wire::Job::default()).contains("not kept"));
+    }
+
+    #[test]
     fn the_json_of_a_job_is_exact() {
         let event = wire::JobEvent { at_ms: 5, index: 6, attempt: 1, what: "completed".into(), note: "by n1".into() };
         let job = wire::Job {

@@ -46,6 +46,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
     let progress = job.progress.clone().unwrap_or_default();
     let weight = job.weight.map(|weight| format!(", weight {weight}")).unwrap_or_default();
     let dependents = job.dependents.iter().map(|id| format!("job {id}"));
+    let dropped = (job.history_dropped > 0).then(|| format!("older events not kept: {}", job.history_dropped));
     let parts = [
         ("unique", vec![job.unique_key.clone()]),
         ("key", vec![job.key.clone() + &weight]),
@@ -61,6 +62,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
         ("progress", vec![progress_bar(progress.done, progress.total)]),
         ("steps", vec![Vec::from_iter(progress.steps.iter().map(|step| &*step.name)).join(", ")]),
         ("log", progress.log),
+        ("history", Vec::from_iter(dropped)),
     ];
     let mut lines = Vec::new();
     for (mut label, texts) in parts {
