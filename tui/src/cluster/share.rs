@@ -82,7 +82,7 @@ impl Execute for Free {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let request = FreeShareRequest { user: self.user.clone(), jobs: self.jobs, ..Default::default() };
         let freed = context.target()?.client_of_caller()?.free_share(request, CALL_WITHIN).await?;
-        let keys = count(freed.keys as usize, "key");
+        let keys = count(freed.keys as usize, "idempotency key");
         let jobs = count(freed.jobs as usize, "job");
         let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);
         Ok(Outcome::new(&json!({ "user": self.user, "keys": freed.keys, "jobs": freed.jobs }), text))

@@ -29,7 +29,8 @@ async fn a_share_stops_one_user_until_an_admin_frees_it() {
         assert!(call(&cluster, &shop, line).err.contains("admin"), "{line}");
     }
     assert!(call(&cluster, &shop, "share list").out.contains("1 of 1"));
-    assert_eq!(cluster.run("share free shop --jobs").trim(), "forgot 1 key and terminated 1 job of user shop");
+    let freed = cluster.run("share free shop --jobs");
+    assert_eq!(freed.trim(), "forgot 1 idempotency key and terminated 1 job of user shop");
     submit(&shop, "b").await.unwrap();
     cluster.until("audit", "free the keys and jobs of user shop").await;
 }
