@@ -163,6 +163,18 @@ def test_a_job_that_kills_its_worker_takes_no_other_with_it(client, name, spawn)
     assert client.wait(guilty.id, TIMEOUT).state == wire.JOB_STATE_DISCARDED
 
 
+def test_a_job_that_has_killed_twice_spares_those_with_one_attempt(client, name, spawn):
+    options = {"retry_delay_ms": 1, "allow_unknown_handler": True}
+    guilty = client.submit(name, "guilty", max_attempts=3, **options)
+    for _ in range(2):
+        assert spawn(name, "crash").wait(TIMEOUT) == 1
+    until(lambda: client.get(guilty.id).state == wire.JOB_STATE_AVAILABLE)
+    others = client.submit_bulk(name, ["", ""], max_attempts=1, **options)
+    assert spawn(name, "crash").wait(TIMEOUT) == 1
+    spawn(name, "crash")
+    assert {client.wait(job.id, TIMEOUT).state for job in others} == {wire.JOB_STATE_COMPLETED}
+
+
 def test_a_worker_says_that_it_is_stuck(client, name, cleanup, spawn, run_job):
     worker = spawn(name, "hang")
     job = run_job(timeout=timedelta(seconds=0.5), max_attempts=1)

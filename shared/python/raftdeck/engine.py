@@ -84,6 +84,7 @@ class Engine:
         self._claiming = 0  # slots of pending claims
         self._turns: deque[object] = deque()  # of the threads that wait for slots
         self._held: set[Lease] = set()
+        self._suspects: set[Lease] = set()  # those of them that have lost a worker
         self._occupying: set[Lease] = set()  # those of them that take a slot
         self._outcomes: dict[int, dict[Lease, Outcome]] = defaultdict(dict)  # that each group is yet to record
         self._starts: dict[int, dict[Lease, float]] = defaultdict(dict)  # the same, with the time of each
@@ -258,11 +259,12 @@ class Engine:
 
     def _admit(self, lease: Lease) -> bool:
         # A job whose outcome is on its way still suffers from a crash, unless it is only given back.
-        others = (other for other in self._held if self._outcomes[other.group].get(other) is not SNOOZED)
-        must_wait = lease.job.lost_attempts and any(
-            leases.are_kept_apart(lease.job, other.job, self._profile.spare_attempts) for other in others
-        )
+        concerned = self._held if lease.job.lost_attempts else self._suspects
+        others = (other for other in concerned if self._outcomes[other.group].get(other) is not SNOOZED)
+        must_wait = any(leases.are_kept_apart(lease.job, other.job, self._profile.spare_attempts) for other in others)
         self._held.add(lease)
+        if lease.job.lost_attempts:
+            self._suspects.add(lease)
         if must_wait:
             self.settle(lease, SNOOZED)
         else:
@@ -323,6 +325,7 @@ class Engine:
                         for lease in batch:
                             del outcomes[lease]
                         self._held.difference_update(batch)
+                        self._suspects.difference_update(batch)
                         self._advance(batch, Phase.GONE)
                         changed.notify_all()
                 leases.record_starts(self._client, started)

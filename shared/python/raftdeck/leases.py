@@ -104,10 +104,15 @@ class Lease:
 
 
 def are_kept_apart(one: wire.ClaimedJob, other: wire.ClaimedJob, spare_attempts: int) -> bool:
-    """Whether one of two jobs may have killed the workers of both, as in `shared/src/worker/suspects.rs`."""
-    if not (one.lost_attempts and other.lost_attempts):
-        return False
-    return any(job.lost_attempts > 1 or job.attempt + spare_attempts >= job.max_attempts for job in (one, other))
+    """Whether one of two jobs must be kept from the other, as in `shared/src/worker/suspects.rs`."""
+
+    def is_last_attempt(job: wire.ClaimedJob) -> bool:
+        return job.attempt + spare_attempts >= job.max_attempts
+
+    lesser, suspect = sorted((one, other), key=lambda job: job.lost_attempts)
+    if not lesser.lost_attempts:
+        return suspect.lost_attempts > 1 and is_last_attempt(lesser)
+    return suspect.lost_attempts > 1 or is_last_attempt(suspect) or is_last_attempt(lesser)
 
 
 def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float) -> None:

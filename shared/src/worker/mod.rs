@@ -431,7 +431,7 @@ impl Worker {
         let admission = self.suspects.admit(&job);
         let job = Job::new(job, lease, Arc::clone(&client));
         async move {
-            let mut suspect = None;
+            let mut suspect = Vec::new();
             let work = AssertUnwindSafe(async {
                 suspect = admission?;
                 let _labels = tokio::select! {
