@@ -134,15 +134,13 @@ impl Retention {
     }
 
     /// How much longer the log is than it should be.
-    fn excess_bytes(&self, raft: &Raft) -> u64 {
+    pub(super) fn excess_bytes(&self, raft: &Raft) -> u64 {
         raft.log().bytes().saturating_sub(self.bytes.saturating_mul(2)) as u64
     }
 
     /// Compacts a log that a snapshot or a follower has held back. There may be no further write.
-    pub(super) fn tick(&mut self, raft: &mut Raft, free_bytes: u64) {
-        if self.excess_bytes(raft) > 0 {
-            self.shorten(raft, free_bytes, STEP_BYTES);
-        }
+    pub(super) fn trim_excess(&mut self, raft: &mut Raft, free_bytes: u64) {
+        self.shorten(raft, free_bytes, STEP_BYTES);
     }
 
     /// The last entry that may be removed without giving up a follower that depends on a snapshot.

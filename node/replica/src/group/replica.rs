@@ -255,8 +255,11 @@ impl<S: Founded> Replica<S> {
                     self.ticks += 1;
                     self.compare_clocks(now_ms);
                     self.raft.tick();
-                    let free_bytes = self.free_bytes();
-                    self.retention.tick(&mut self.raft, free_bytes);
+                    // Adding up the memory of all tables would be most of the cost of a tick.
+                    if self.retention.excess_bytes(&self.raft) > 0 {
+                        let free_bytes = self.free_bytes();
+                        self.retention.trim_excess(&mut self.raft, free_bytes);
+                    }
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     let (now, limit) = (self.ticks, self.unknown_after_ticks);
                     let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
