@@ -199,21 +199,21 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "plays every lesson"]
+    #[ignore = "plays every lesson with pauses"]
     async fn every_lesson_with_one_group_runs_in_the_simulator() {
         check_lessons(usize::MAX).await;
     }
 
-    /// Checks which lessons the simulator accepts, and plays the first ones.
+    /// Plays the lessons that the simulator accepts, and the first ones also with the pauses of a reader, which takes much longer.
     async fn check_lessons(played: usize) {
         for entry in library::lessons().unwrap() {
             if entry.needs_real_nodes() {
                 assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
                 continue;
             }
-            simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
+            handout::markdown(&entry, SEED).await.unwrap();
             if entry.number <= played {
-                handout::markdown(&entry, SEED).await.unwrap();
+                simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
             }
         }
     }
