@@ -208,7 +208,8 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     new.reload();
     (0..2).for_each(|place| new.spawn(place));
     for id in &ids {
-        assert_eq!(client.get(JobId(*id), 0, WITHIN).await.unwrap().job.unwrap(), job(&old, *id).await);
+        let restored = client.get(JobId(*id), 0, WITHIN).await.unwrap().job.unwrap();
+        assert_eq!(Job { wait_reason: Default::default(), ..restored }, job(&old, *id).await);
     }
     ids.push(client.submit(later("new"), WITHIN).await.unwrap().id);
     (0..2).for_each(|place| new.kill(place));

@@ -150,6 +150,7 @@ async fn the_editor_gets_the_keys_and_its_lines_become_the_payload() {
     terminal.keys(&["a:", "Enter", "  b: 1", "Enter", "C-d"]);
     terminal.until("the form", |screen| screen.contains(r"a:\n  b: 1"));
     terminal.keys(&["Enter"]);
+    cluster.until("jobs", "echo").await;
     cluster.until("job 1 --payload", "a:\n  b: 1").await;
 
     cluster.run("keys put options --if-revision 0 -Xmx2g");

@@ -8,6 +8,7 @@ async fn a_program_learns_the_time_for_which_it_was_scheduled() {
         Cluster::start(1, "[handlers.day]\ncommand = ['sh', '-c', 'echo $SCHEDULE $SCHEDULED_AT $SCHEDULED_AT_MS']");
     cluster.run("schedule add report day --cron @daily --jitter 1h --key k");
     cluster.run("schedule backfill report --from 2024-02-29T00:00:00Z --to 2024-02-29T01:00:00Z");
+    cluster.until("jobs", "day").await;
     cluster.until("job 1", "report 2024-02-29T00:00:00Z 1709164800000").await;
     assert!(cluster.run("job 1").contains("report, for 2024-02-29 00:00:00 UTC"));
 }
