@@ -36,6 +36,9 @@ def test_a_reload_changes_handlers_and_keeps_running_jobs(own_cluster: Cluster) 
     cluster.run("submit", "slow", "--max-attempts", "1")
     until(lambda: cluster.json("job", "1")["state"] == "running")
 
+    # The command line must not read the broken file itself.
+    local = cluster.target
+    cluster.target = ["--connect", cluster.addresses()]
     with pipe.open("w"):
         append(file, "mistake = 1")
         refused = cluster.call("reload", "n1")
@@ -44,6 +47,7 @@ def test_a_reload_changes_handlers_and_keeps_running_jobs(own_cluster: Cluster) 
         until(lambda: "reload_failed" in problems(cluster))
 
         file.write_text(original)
+        cluster.target = local
         os.kill(cluster.status()["nodes"][0]["pid"], signal.SIGHUP)
         until(lambda: "handlers removed: slow" in cluster.run("logs"))
     until(lambda: cluster.json("job", "1")["state"] == "completed")
@@ -65,7 +69,7 @@ def test_a_node_that_was_removed_while_it_was_down_runs_no_jobs(own_cluster: Clu
     cluster = own_cluster.up("--nodes", "3")
     append(cluster.folder / "cluster.toml", "[handlers.where]\ncommand = ['pwd']")
     cluster.run("reload")
-    cluster.run("kill", "n3")
+    cluster.run("kill", "n3", "--hard")
     cluster.target = ["--connect", cluster.addresses()]
     until(lambda: cluster.status().get("can_commit"))
     cluster.run("remove", "n3")

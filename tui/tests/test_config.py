@@ -16,7 +16,7 @@ def edited(cluster: Cluster, old: str, new: str) -> Path:
 
 
 def restart_with(cluster: Cluster, node: str, file: Path) -> None:
-    cluster.run("kill", node)
+    cluster.run("kill", node, "--hard")
     cluster.spawn(node, ["--cluster", file, "--node", node, "--data", cluster.folder / node])
 
 
