@@ -220,10 +220,6 @@ class Engine:
             claimed, index = self._claim(group, self._claim_request(queues, slots, wait))
             if claimed:
                 self._profile.deliver(claimed)
-                # Jobs arrive in a stream, and the worker keeps up. After a pause, more of them share the next claim.
-                # A single job gets none, because it may be a step of a chain.
-                if 1 < len(claimed) < slots and wait:
-                    self._stopping.wait(self._profile.batch_delay / 2)
                 return None
             indexes.append(index)
         return indexes[0]
