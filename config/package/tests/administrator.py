@@ -107,11 +107,19 @@ class Administrator:
     def pids(self) -> list[str]:
         return [machine.output(f"systemctl show -P MainPID raftdeck@{node}") for node, machine in self.nodes.items()]
 
+    def job_states(self) -> dict[int, str]:
+        states: dict[int, str] = {}
+        before = ""
+        while page := json.loads(self.desk.output(f"{self.program} jobs --limit 200 {before} --json"))["jobs"]:
+            states |= {job["id"]: job["state"] for job in page}
+            before = f"--before {page[-1]['id']}"
+        return states
+
     def wait_until_completed(self, ids: Sequence[int]) -> None:
         def are_completed() -> bool:
-            states = {job["id"]: job["state"] for job in self.look("jobs --limit 100000").get("jobs", [])}
+            states = self.job_states()
             assert "discarded" not in states.values(), self.look("jobs --state discarded")
-            assert not states or set(ids) <= states.keys(), f"lost jobs: {set(ids) - states.keys()}"
+            assert set(ids) <= states.keys(), f"lost jobs: {set(ids) - states.keys()}"
             return all(states.get(job) == "completed" for job in ids)
 
         assert len(set(ids)) == len(ids), f"two jobs got the same id: {ids}"

@@ -76,6 +76,7 @@ class Machine:
         self.root = self.folder / "root"
         self.make_disk()
         on_host("ip", "netns", "add", serial)
+        on_host("ip", "-n", serial, "link", "set", "lo", "up")
         on_host("ip", "link", "add", serial, "type", "veth", "peer", "name", "eth0", "netns", serial)
         on_host("ip", "link", "set", serial, "master", "switch", "up")
         self.plug_in()

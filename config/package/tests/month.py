@@ -22,10 +22,10 @@ JAVA = """
 [handlers.java]
 command = ["{java}", "--version"]
 """
-# This handler prints its user, and whether it can read the key of n2.
+# This handler prints its user, and whether it can read the key of a node.
 WHO = """
 [handlers.{name}]
-command = ["sh", "-c", "id -un; if test -r /etc/raftdeck/certs/node.n2.key; then echo key; fi"]
+command = ["sh", "-c", "id -un; if grep -qs KEY /etc/raftdeck/certs/node.*.key; then echo key; fi"]
 """
 FOURTH_NODE = """
 [[nodes]]
@@ -150,7 +150,7 @@ class Month(Administrator):
         machine = self.nodes["n1"]
         with self.task("make and mend a typo"), self.without_restart():
             self.append(machine, INSTALLED, "typo\n")
-            line = f"line {len(machine.path(INSTALLED).read_text().splitlines())}"
+            line = f"cluster.toml:{len(machine.path(INSTALLED).read_text().splitlines())}"
             assert not machine.succeeds("systemctl reload raftdeck@n1")
             until("the journal names the line", lambda: line in machine.output("journalctl -u raftdeck@n1"))
             assert not self.desk.succeeds(f"{self.program} reload")
@@ -216,7 +216,8 @@ class Month(Administrator):
         self.raftdeck("cert check")
 
     def replace_a_dead_machine(self) -> None:
-        self.raftdeck("transfer n2")
+        if self.look("status")["leader"] != "n2":
+            self.raftdeck("transfer n2")
         self.nodes["n2"].destroy()
         until("status shows the dead machine", self.problems)
         self.load.wait_for_more()
@@ -300,7 +301,8 @@ class Month(Administrator):
 
     def print_evidence(self) -> None:
         for host, machine in self.site.machines.items():
-            print(f"\n-- journal of {host}\n{machine.call('journalctl --lines 30').stdout}")
+            print(f"\n-- journal of {host}")
+            print(machine.call("journalctl -u 'raftdeck*' --lines 20").stdout)
         print(self.desk.call(f"{self.program} status 2>&1").stdout)
 
 
