@@ -63,8 +63,9 @@ pub(super) async fn accept_all(
                     if gate.has_tls() || takes_http1 { speaks(&stream).await } else { speaks_http2(&stream).await };
                 if speaks { gate.admit(stream).await } else { None }
             };
+            // The channel is closed when the node stops, which is no overload.
             if let Ok(Some(accepted)) = timeout(SILENT_MAX, speaks).await
-                && ready.try_send(accepted).is_err()
+                && matches!(ready.try_send(accepted), Err(mpsc::error::TrySendError::Full(_)))
             {
                 warn!("a connection is refused: too many come at the same time");
             }
