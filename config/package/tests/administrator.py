@@ -99,9 +99,9 @@ class Administrator:
             lambda: all_vote() and self.problems() <= self.expected_problems,
         )
 
-    def result_of(self, handler: str, payload: str = "") -> str:
+    def result_of(self, handler: str) -> str:
         """Runs one job, which must complete at its first attempt."""
-        submit = f"{self.program} submit {handler} {payload} --max-attempts 1 --wait --within 3m --json"
+        submit = f"{self.program} submit {handler} --max-attempts 1 --wait --within 3m --json"
         return str(json.loads(self.desk.output(submit))["result"]).strip()
 
     def pids(self) -> list[str]:

@@ -15,8 +15,8 @@ INSTALL_STEPS = 10
 SKIPPED = 77
 
 NODE_JS = """
-[handlers.double]
-command = ["node", "-p", "2 * fs.readFileSync(0, 'utf8')"]
+[handlers.host]
+command = ["node", "-p", "os.hostname()"]
 """
 JAVA = """
 [handlers.java]
@@ -98,6 +98,19 @@ class Month(Administrator):
             self.copy([self.file], machine, "/etc/raftdeck")
         assert self.raftdeck("reload").count("handlers added") == len(self.nodes)
 
+    def make_leader(self, node: str) -> None:
+        if self.look("status")["leader"] != node:
+            self.raftdeck(f"transfer {node}")
+
+    def wait_until_all_run_jobs(self) -> None:
+        hosts: set[str] = set()
+
+        def all_have_run_one() -> bool:
+            hosts.add(self.result_of("host"))
+            return len(hosts) == len(self.nodes)
+
+        until("each machine runs a Node.js job", all_have_run_one)
+
     def start_on_new_machine(self, node: str, host: str) -> None:
         self.raftdeck("cert all")
         self.nodes[node] = self.site.boot(host)
@@ -136,8 +149,8 @@ class Month(Administrator):
     def add_programs(self) -> None:
         with self.task("add a Node.js handler", 2 + len(self.nodes)), self.without_restart():
             self.add_handler(NODE_JS)
-            assert self.result_of("double", "21") == "42"
-            self.load.handlers.append("double")
+            self.wait_until_all_run_jobs()
+            self.load.handlers.append("host")
         java = host_program("java")
         if not java or not self.desk.succeeds(f"{java} --version"):
             print("Java is left out: this host has none that runs in the machines")
@@ -209,6 +222,9 @@ class Month(Administrator):
             machine.move("queue-9")
             self.run(machine, "systemctl restart raftdeck@n3")
             wait_until_ready(machine)
+        # The other nodes must find this leader, although their files have its old address.
+        self.make_leader("n3")
+        self.wait_until_all_run_jobs()
         with self.task("certify the new host name"):
             self.edit(self.desk, self.file, "queue-3", "queue-9")
             self.raftdeck("cert node n3")
@@ -216,8 +232,7 @@ class Month(Administrator):
         self.raftdeck("cert check")
 
     def replace_a_dead_machine(self) -> None:
-        if self.look("status")["leader"] != "n2":
-            self.raftdeck("transfer n2")
+        self.make_leader("n2")
         self.nodes["n2"].destroy()
         until("status shows the dead machine", self.problems)
         self.load.wait_for_more()
