@@ -253,6 +253,7 @@ class Month(Administrator):
     def restore(self) -> None:
         # These jobs are still waiting in the backup, so the new cluster must run them.
         self.raftdeck("pause load")
+        self.expected_problems = {"paused"}
         self.load.wait_for_more()
         self.load.stop()
         backup = self.let_the_timer_fire()
@@ -266,6 +267,7 @@ class Month(Administrator):
             self.folder = "restored"
             self.load.start(self.program)
         self.raftdeck("resume load")
+        self.expected_problems = set()
         assert "keep_finished_days = 30" in self.desk.path(self.file).read_text()
         self.raftdeck("--cert restored/certs/client.backup.crt backup after.backup --require-complete")
 
