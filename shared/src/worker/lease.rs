@@ -23,7 +23,7 @@ use std::{
 use raftdeck_types::limits::LEASES_MAX;
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::backoff::Backoff;
@@ -198,6 +198,18 @@ impl Lease {
         state.stop.or_else(|| (Instant::now() >= state.stop_at()).then_some(Stop::Unrenewed))
     }
 
+    /// Waits for one renewal if half of the lease is already used.
+    ///
+    /// A claim that was repeated during a failover can arrive with its lease used up here, although the cluster has only
+    /// just granted it. To give that job up would cost it an attempt.
+    pub(super) async fn wait_until_fresh(&self) {
+        let mut state = self.state.clone();
+        let length = state.borrow().length;
+        let fresh = state.wait_for(|state| state.stop.is_some() || state.sent.elapsed() < length / 2);
+        // Without a renewal, the job gets what is left of its lease.
+        drop(timeout(length / 3, fresh).await);
+    }
+
     /// Waits until the job has to stop.
     pub(super) async fn stopped(&self) -> Stop {
         let mut state = self.state.clone();
@@ -238,5 +250,27 @@ pub(super) struct Renewal {
 impl Drop for Renewal {
     fn drop(&mut self) {
         self.leases.change(|held| held.remove(&self.id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_job_whose_claim_took_most_of_its_lease_starts_after_a_renewal() {
+        let length = Duration::from_secs(600);
+        let leases = Arc::new(Leases::new(length, Arc::default()));
+        let job = wire::ClaimedJob { lease_ms: length.as_millis() as u64, ..wire::ClaimedJob::default() };
+        let (lease, renewal) = leases.hold(&job, Instant::now() - length, None);
+        assert_eq!(lease.stop_reason(), Some(Stop::Unrenewed));
+        let mut fresh = Box::pin(lease.wait_until_fresh());
+        assert_eq!(fresh.as_mut().now_or_never(), None);
+
+        leases.lock()[&renewal.id].send_modify(|state| state.sent = Instant::now());
+        assert_eq!(fresh.now_or_never(), Some(()));
+        assert_eq!(lease.stop_reason(), None);
     }
 }

@@ -434,6 +434,7 @@ impl Worker {
             let mut suspect = Vec::new();
             let work = AssertUnwindSafe(async {
                 suspect = admission?;
+                job.lease().wait_until_fresh().await;
                 let _labels = tokio::select! {
                     biased;
                     labels = slot.labels() => labels,
