@@ -1,0 +1,83 @@
+"""The parts that call other benchmarks of this repository, and read their output."""
+
+import json
+import re
+import sys
+import tempfile
+from collections.abc import Sequence
+
+from . import tools
+from .machine import MIB
+from .page import Figures, Results
+from .plan import RABBITMQ, Plan
+from .tools import Failure, Word
+
+
+def run(plan: Plan, *command: Word) -> str:
+    """Runs a benchmark with its temporary files on the measured disk."""
+    with tempfile.TemporaryDirectory(dir=plan.data) as folder:
+        return tools.run(*command, env={"TMPDIR": folder})
+
+
+def read(output: str, pattern: str, columns: Sequence[str]) -> dict[str, Figures]:
+    """Returns the figures of each line that matches. The pattern has one group for a name, and `#` for each number."""
+    lines = re.findall("^" + pattern.replace("#", r"(\d[\d,.]*)"), output, re.MULTILINE)
+    if not lines:
+        raise Failure(f"expected a line that matches {pattern!r}, got {output!r}")
+    return {
+        name: {column: float(number.replace(",", "")) for column, number in zip(columns, numbers, strict=True)}
+        for name, *numbers in lines
+    }
+
+
+def failover(plan: Plan, results: Results) -> None:
+    for system in plan.systems():
+        report = json.loads(run(plan, plan.builds[system] / "raftdeck", "bench", "--json", "--workload", "w4"))
+        results.add("SIGKILL of the leader", system, {"without service, ms": report["gap_ms"]})
+
+
+def memory(plan: Plan, results: Results) -> None:
+    jobs = 1000 if plan.is_quick else 1_000_000
+    for system in plan.systems():
+        options = ["--json", "--grow", "memory", "--points", str(jobs)]
+        report = json.loads(run(plan, plan.builds[system] / "raftdeck", "bench", *options))
+        figures = {
+            "idle, MiB": report["idle_node_bytes"] / MIB,
+            "an idle connection, KiB": report["connection_bytes"] / 1024,
+            f"each of {jobs:,} waiting jobs, B": report["job_bytes"],
+        }
+        results.add("memory of a node", system, figures)
+
+
+def celery(plan: Plan, results: Results) -> None:
+    options = ["--rounds", "1", *(["--tasks", "50", "--producers", "1"] if plan.is_quick else ["--tasks", "1000"])]
+    columns = ["send", "run", "both at once", "send a group"]
+    for system in plan.systems(RABBITMQ):
+        with plan.cluster(system) as cluster:
+            if system == RABBITMQ:
+                url = f"amqp://{cluster.endpoints('rabbitmq')[0]}"
+            else:
+                url = f"raftdeck://{','.join(cluster.endpoints('raftdeck'))}"
+            output = tools.run(tools.python(), "shared/python/compare_brokers.py", *options, url)
+        [figures] = read(output, r"\| (\w+) " + r"\| # \(.*?\) " * len(columns), columns).values()
+        results.add("tasks a second", system, figures)
+
+
+def console(plan: Plan, results: Results) -> None:
+    options = ["--jobs", "10000", "--keys", "100", "--seconds", "0.25"] if plan.is_quick else ["--seconds", "3"]
+    columns = ["% of a core", "memory, MB", "a key press, ms", "longest, ms"]
+    for system in plan.systems():
+        output = run(plan, tools.python(), "node/tests/history/console_at_scale.py", plan.builds[system], *options)
+        for view, figures in read(output, "(.+): # % CPU, # MB, a key # ms, at most #", columns).items():
+            results.add(view, system, figures)
+
+
+def store(plan: Plan, results: Results) -> None:
+    options = ["--cases", "A1", "A4", "--reads", "10", "--rows", "2000"] if plan.is_quick else ["--reads", "1000"]
+    for system in plan.systems():
+        output = run(plan, sys.executable, "node/examples/sharded_store/load.py", plan.builds[system], *options)
+        cases = read(output, r"(A\d): # writes/s, # reads/s", ["writes a second", "reads a second"])
+        pattern = r"(A4): \d+ rows at #/s, .* next write after # s, repaired after # s"
+        cases |= read(output, pattern, ["rows loaded a second", "next write, s", "repaired, s"])
+        for case, figures in cases.items():
+            results.add(case, system, figures)

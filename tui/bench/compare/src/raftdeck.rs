@@ -1,0 +1,164 @@
+//! Raftdeck's jobs, written from `proto/jobs.proto` alone. It opens no sessions, and does not route: all calls go to the
+//! first endpoint, on one `Calls` stream for each connection.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{HashMap, VecDeque},
+    rc::Rc,
+};
+
+use anyhow::{Context, Result, bail};
+use futures_util::StreamExt;
+use prost::bytes::Bytes;
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::transport::Endpoint;
+
+use self::wire::{answer::Outcome, call::Request, jobs_client::JobsClient};
+use crate::{
+    Options,
+    workloads::{PREFETCH, Producer, Queue, Worker},
+};
+
+#[allow(dead_code, clippy::all)]
+mod wire {
+    tonic::include_proto!("raftdeck.v1");
+}
+
+const HANDLER: &str = "echo";
+const FRAME_CALLS_MAX: usize = 1024;
+const LEASE_MS: u64 = 30_000;
+const CLAIM_WAIT_MS: u64 = 1000;
+
+struct Connection {
+    calls: mpsc::UnboundedSender<wire::Call>,
+    next_number: Cell<u64>,
+    waiting: RefCell<HashMap<u64, oneshot::Sender<Outcome>>>,
+}
+
+impl Connection {
+    async fn open(endpoint: &str) -> Result<Rc<Connection>> {
+        let channel = Endpoint::new(format!("http://{endpoint}"))?.connect().await?;
+        let (calls, outgoing) = mpsc::unbounded_channel();
+        let frames = UnboundedReceiverStream::new(outgoing)
+            .ready_chunks(FRAME_CALLS_MAX)
+            .map(|calls| wire::CallFrame { calls, ..Default::default() });
+        let mut answers = JobsClient::new(channel).calls(frames).await?.into_inner();
+        let connection = Rc::new(Connection { calls, next_number: Cell::new(1), waiting: RefCell::default() });
+        let reader = connection.clone();
+        tokio::task::spawn_local(async move {
+            while let Ok(Some(frame)) = answers.message().await.inspect_err(|status| eprintln!("{status}")) {
+                for answer in frame.answers {
+                    if let Some(caller) = reader.waiting.borrow_mut().remove(&answer.number)
+                        && let Some(outcome) = answer.outcome
+                    {
+                        let _ = caller.send(outcome);
+                    }
+                }
+            }
+            reader.waiting.borrow_mut().clear();
+        });
+        Ok(connection)
+    }
+
+    async fn call(&self, request: Request) -> Result<Outcome> {
+        let number = self.next_number.replace(self.next_number.get() + 1);
+        let (caller, outcome) = oneshot::channel();
+        self.waiting.borrow_mut().insert(number, caller);
+        self.calls.send(wire::Call { number, request: Some(request), ..Default::default() })?;
+        outcome.await.context("the stream of calls has ended")
+    }
+}
+
+pub struct Raftdeck {
+    connections: Vec<Rc<Connection>>,
+    queues: Vec<String>,
+}
+
+impl Raftdeck {
+    pub async fn open(options: &Options) -> Result<Raftdeck> {
+        let mut connections = Vec::new();
+        for _ in 0..options.connections() {
+            connections.push(Connection::open(&options.endpoints[0]).await?);
+        }
+        Ok(Raftdeck { connections, queues: options.names.clone() })
+    }
+}
+
+impl Queue for Raftdeck {
+    type Producer = Client;
+    type Worker = Client;
+
+    async fn producer(&self, number: usize) -> Result<Client> {
+        Ok(Client {
+            connection: self.connections[number % self.connections.len()].clone(),
+            queue: self.queues[number % self.queues.len()].clone(),
+            name: format!("w{number}"),
+            claimed: VecDeque::new(),
+        })
+    }
+
+    async fn worker(&self, number: usize) -> Result<Client> {
+        self.producer(number).await
+    }
+}
+
+pub struct Client {
+    connection: Rc<Connection>,
+    queue: String,
+    name: String,
+    claimed: VecDeque<wire::ClaimedJob>,
+}
+
+impl Client {
+    async fn next_job(&mut self) -> Result<wire::ClaimedJob> {
+        loop {
+            if let Some(job) = self.claimed.pop_front() {
+                return Ok(job);
+            }
+            let claim = wire::ClaimRequest {
+                worker: self.name.clone(),
+                queues: vec![self.queue.clone()],
+                handlers: vec![HANDLER.into()],
+                max_jobs: PREFETCH.into(),
+                lease_ms: LEASE_MS,
+                wait_ms: CLAIM_WAIT_MS,
+                ..Default::default()
+            };
+            match self.connection.call(Request::Claim(claim)).await? {
+                Outcome::Claim(reply) => self.claimed = reply.jobs.into(),
+                other => bail!("a claim failed: {other:?}"),
+            }
+        }
+    }
+}
+
+impl Producer for Client {
+    async fn submit(&mut self, payload: Vec<u8>) -> Result<()> {
+        let job = wire::NewJob {
+            handler: HANDLER.into(),
+            queue: self.queue.clone(),
+            payload: payload.into(),
+            ..Default::default()
+        };
+        match self
+            .connection
+            .call(Request::Submit(wire::SubmitRequest { job: Some(job), ..Default::default() }))
+            .await?
+        {
+            Outcome::Submit(_) => Ok(()),
+            other => bail!("a submit failed: {other:?}"),
+        }
+    }
+}
+
+impl Worker for Client {
+    async fn complete_next(&mut self) -> Result<Bytes> {
+        let job = self.next_job().await?;
+        let ack = wire::Ack { lease: Some(wire::LeaseRef { job: job.id, token: job.token }), ..Default::default() };
+        match self.connection.call(Request::Ack(wire::AckRequest { acks: vec![ack], ..Default::default() })).await? {
+            Outcome::Ack(reply) if reply.settled.first().is_some_and(|ack| ack.refused.is_empty()) => Ok(job.payload),
+            other => bail!("an ack failed: {other:?}"),
+        }
+    }
+}
