@@ -33,7 +33,8 @@ PARTS = {
     "store": Part(scripts.store, page.plain_report, rounds_max=1),
     "soak": Part(loads.soak, page.plain_report, rounds_max=1),
 }
-QUICK_SECONDS = 0.3
+SECONDS = 1.5
+QUICK_SOAK_MINUTES = 0.1
 
 
 def parse() -> argparse.Namespace:
@@ -41,12 +42,12 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all but soak)")
     add("--rounds", type=int, default=5, help="report the medians of so many rounds (default: 5)")
-    add("--seconds", type=float, default=1.5, help="set the length of a window (default: 1.5)")
+    add("--seconds", type=float, default=SECONDS, help=f"set the length of a window (default: {SECONDS})")
     add("--soak-minutes", type=float, default=20, help="set the length of the soak (default: 20)")
     add("--print", action="store_true", help="print the tables, and leave the page as it is")
     add("--before", type=Path, metavar="FOLDER", help="also measure these programs of Raftdeck, in print only")
     add("--peers", nargs="*", choices=PEERS, default=PEERS, help="start only these other systems; implies --print")
-    add("--quick", action="store_true", help="try the script with one round and tiny loads; implies --print")
+    add("--quick", action="store_true", help="try the script with one round and little data; implies --print")
     once = f"run one load on Raftdeck alone, and print the process ids for a profiler: {', '.join(loads.LOADS)}"
     add("--once", choices=loads.LOADS, metavar="LOAD", help=once)
     add("--dir", type=Path, default=tools.TARGET, help="keep the data below this folder (default: target/compare)")
@@ -61,8 +62,7 @@ def parse() -> argparse.Namespace:
         parser.error("expected either parts or --once, got both")
     if options.quick:
         options.rounds = 1
-        options.seconds = QUICK_SECONDS
-        options.soak_minutes = 10 * QUICK_SECONDS / 60
+        options.soak_minutes = QUICK_SOAK_MINUTES
     return options
 
 

@@ -18,7 +18,6 @@ from .page import Figures, Report, Results
 from .plan import ETCD, NATS, RABBITMQ, RAFTDECK, Plan
 from .tools import Failure
 
-WARM_UP_S = 0.3
 # The generator may take so much longer than its windows: to connect, and to drain an overload.
 GRACE_S = 120
 OTHER_CORES_MAX = 0.3
@@ -47,12 +46,13 @@ class Load:
     in_flight: int = 0
     rate: int = 0
     groups: int = 1
+    warm_up_s: float = 0.3
 
 
 SUBMITS = {"submits-1": Load("submits, 1 client", "submits", 1), "submits-64": Load("submits, 64 clients", "submits")}
 JOBS = Load("jobs, 64 in flight", "jobs", in_flight=64)
-ONE_GROUP = Load("1 group", "jobs", in_flight=1024)
-MANY_GROUPS = Load("16 groups", "jobs", in_flight=1024, groups=16)
+ONE_GROUP = Load("1 group", "jobs", in_flight=1024, warm_up_s=1)
+MANY_GROUPS = Load("16 groups", "jobs", in_flight=1024, groups=16, warm_up_s=1)
 RATES = {f"rate-{rate}": Load(f"{rate:,} offered", "rate", 256, rate=rate) for rate in (1000, 4000, 8000, 16000)}
 # Reads come first, so that no writes of an earlier load run beside them.
 KEYS = {
@@ -83,7 +83,7 @@ def generate(cluster: Cluster, load: Load, seconds: float, windows: int = 1) -> 
         "clients": load.clients,
         "in-flight": load.in_flight,
         "rate": load.rate,
-        "warm-up": WARM_UP_S,
+        "warm-up": load.warm_up_s,
         "seconds": seconds,
         "windows": windows,
     }
