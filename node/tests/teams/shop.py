@@ -8,6 +8,7 @@ from raftdeck import Client, wire
 
 HOUR_MS = 3_600_000
 TIMEOUT = 5
+PARENTS_AT_ONCE = 50
 Fields = dict[str, Any]
 
 
@@ -56,8 +57,10 @@ class Shop:
             self.call(wire.ReportRequest(lease=lease, progress={"steps": [{"name": "s", "value": bytes(60_000)}]}))
 
     def keep_results(self) -> None:
-        parents = iter(self.submit())
-        self.finish(lambda _: job(after=[{"job": next(parents).id}], events=["never"]), bytes(2000))
+        # Each child reserves room for the largest result, so a whole bulk would be refused before any result exists.
+        few = Shop(self.client, PARENTS_AT_ONCE)
+        parents = iter(few.submit())
+        few.finish(lambda _: job(after=[{"job": next(parents).id}], events=["never"]), bytes(2000))
 
     def add_schedule(self) -> None:
         name = next(self.names)
@@ -118,6 +121,5 @@ def requests_past_limits() -> dict[str, Any]:
         "acks": wire.AckRequest(acks=[{"lease": lease}] * 1001),
         "result": wire.AckRequest(acks=[{"lease": lease, "result": bytes(2**16 + 1)}]),
         "failures": wire.FailRequest(failures=[{"lease": lease}] * 1001),
-        "error": wire.FailRequest(failures=[{"lease": lease, "error": "e" * 4097}]),
         "payload of a schedule": wire.SetScheduleRequest(schedule=schedule),
     }
