@@ -602,7 +602,7 @@ impl<S: Founded> Replica<S> {
     }
 
     /// About the size of the next write of the state database. A small entry may change large records.
-    fn next_write_bytes(&self) -> usize {
+    pub(crate) fn next_write_bytes(&self) -> usize {
         if self.is_state_usable { self.untaken_bytes.max(self.machine.service().changed_bytes() as usize) } else { 0 }
     }
 

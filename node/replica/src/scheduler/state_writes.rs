@@ -1,4 +1,4 @@
-//! When the state database is written: at an interval, and without a pause while it is behind.
+//! When the state database is written: at an interval, sooner under load, and without a pause while it is behind.
 
 use raftdeck_raft::Index;
 
@@ -10,6 +10,9 @@ use crate::{
 
 /// The pause between two steps of a large deletion. Reads for clients get the database meanwhile.
 const DELETION_PAUSE_MS: u64 = 30;
+
+/// So many bytes of changes are written at the next tick. Commits wait behind a large flush on the same disk.
+const EARLY_WRITE_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct StateWrites {
@@ -28,7 +31,8 @@ impl StateWrites {
         let due_ms = (self.begun_ms + cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX));
         // A write is due at a tick. If the database was busy at that tick, it is due as soon as the database is free.
         let is_due = cx.now_ms >= if has_ticked { due_ms } else { due_ms + 2 * cx.settings.tick_ms };
-        if !cx.replica.is_state_usable() || !(is_due || cx.replica.is_state_behind()) {
+        let is_large = has_ticked && cx.replica.next_write_bytes() >= EARLY_WRITE_BYTES;
+        if !cx.replica.is_state_usable() || !(is_due || is_large || cx.replica.is_state_behind()) {
             return None;
         }
         let changes = cx.replica.take_changes(cx.persisted).map(Box::new);

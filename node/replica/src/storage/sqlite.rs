@@ -25,8 +25,9 @@ const READ_CACHE_BYTES: u64 = 2 << 20;
 /// What a copy does at a time.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
-/// SQLite makes a checkpoint when the write-ahead log has so many pages. This is its default.
-const CHECKPOINT_PAGES: i64 = 1_000;
+/// SQLite makes a checkpoint when the write-ahead log has so many pages. Commits wait behind its flush, whichever database it is
+/// for, so this is a fifth of SQLite's default.
+const CHECKPOINT_PAGES: i64 = 200;
 
 /// A write-ahead log that has grown beyond this is cut after its next checkpoint. A shorter one is reused, which is faster.
 const WAL_BYTES_KEPT: i64 = 32 << 20;
@@ -54,6 +55,7 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     }
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
+    set("wal_autocheckpoint", &CHECKPOINT_PAGES)?;
     if file == STATE {
         set("journal_size_limit", &WAL_BYTES_KEPT)?;
         // Snapshots and backups have the pages as they are, so a deleted row must not stay in a page that is in use.
