@@ -57,7 +57,8 @@ class Cluster:
         for container in json.loads(run("docker", "inspect", *self.containers)):
             state = container["State"]
             assert state["Running"] and not state["OOMKilled"], state
-            status = Path(f"/proc/{state['Pid']}/status").read_text()
+            # Process 1 only reaps orphans. The node is its child.
+            status = Path(f"/proc/{run('pgrep', '--parent', state['Pid'])}/status").read_text()
             peaks.append(int(status.split("VmHWM:")[1].split()[0]) * 1024 // 10**6)
         return max(peaks)
 
