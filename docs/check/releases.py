@@ -8,6 +8,7 @@ import repository
 
 CHANGELOG = "CHANGELOG.md"
 EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md")
+FIGURES = "docs/performance.md"  # A figure names the release with which it was measured.
 EXEMPT_SECTION = ("docs/design/storage.md", "## Formats")
 
 
@@ -23,7 +24,7 @@ def mention(changelog: str) -> re.Pattern[str]:
 def check() -> Iterator[str]:
     pattern = mention(repository.read(CHANGELOG))
     for page in pages.all_pages():
-        if page in EXEMPT_PAGES:
+        if page in (*EXEMPT_PAGES, FIGURES):
             continue
         heading = ""
         for number, line in enumerate(repository.read(page).splitlines(), start=1):
