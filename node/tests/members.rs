@@ -44,7 +44,8 @@ impl Node {
         };
         let data = tempfile::tempdir().unwrap();
         let (stop, stops) = watch::channel(false);
-        let options = Options { cluster, node: entry.clone(), data: data.path().to_owned() };
+        let options =
+            Options { source: Default::default(), cluster, node: entry.clone(), data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
         let node = Node { entry: entry.clone(), stop, task, _data: data };
         wait_for("an answer", wait::WITHIN, async || {
@@ -73,7 +74,14 @@ impl Node {
 
     async fn add(&self, node: &NodeEntry, learner_only: bool) -> Result<wire::ChangeReply, Status> {
         let (peer, api) = (node.peer.to_string(), node.api.to_string());
-        let request = wire::AddMemberRequest { node: node.id.0, name: node.name.clone(), peer, api, learner_only };
+        let request = wire::AddMemberRequest {
+            node: node.id.0,
+            name: node.name.clone(),
+            peer,
+            api,
+            learner_only,
+            ..Default::default()
+        };
         self.retry(async |mut admin| admin.add_member(request.clone()).await).await
     }
 
@@ -197,7 +205,14 @@ async fn invalid_changes_are_refused_in_one_line() {
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
     wait_for("a leader", wait::WITHIN, async || Ok(n1.members().await?)).await;
     let (api, peer) = (two.api.to_string(), two.peer.to_string());
-    let good = wire::AddMemberRequest { node: 2, name: "n2".into(), peer, api: api.clone(), learner_only: false };
+    let good = wire::AddMemberRequest {
+        node: 2,
+        name: "n2".into(),
+        peer,
+        api: api.clone(),
+        learner_only: false,
+        ..Default::default()
+    };
     let own_api = n1.api();
     for (request, line) in [
         (wire::AddMemberRequest { node: 0, ..good.clone() }, "node id 0: ids start at 1".to_owned()),

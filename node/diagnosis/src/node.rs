@@ -11,6 +11,10 @@ const HUNG_FSYNC_MS: u64 = 2_000;
 const SLOW_COMMIT_MS: u64 = 1_000;
 const SLOW_ROUND_TRIP_MS: u64 = 100;
 const CERTIFICATE_DAYS_MIN: u64 = 14;
+const HOUR_MS: u64 = 3_600_000;
+
+/// A daily backup may be two hours late.
+const BACKUP_HOURS_MAX: u64 = 26;
 
 #[derive(Clone, Debug, Default)]
 pub struct NodeSample {
@@ -24,8 +28,15 @@ pub struct NodeSample {
     pub median_round_trips_ms: BTreeMap<u64, u64>,
     pub election_timeout_ms: u64,
     pub clock_ahead_ms: i64,
+    /// `None` if the cluster was never backed up.
+    pub backup_age_ms: Option<u64>,
     pub certificate_days_left: Option<u64>,
     pub set_aside_bytes: u64,
+    /// Why the last reload has failed.
+    pub reload_error: Option<String>,
+    /// The handlers that cannot run here, each with the reason.
+    pub unavailable_handlers: BTreeMap<String, String>,
+    pub is_removed: bool,
     pub has_faults: bool,
 }
 
@@ -42,8 +53,21 @@ impl NodeSample {
     }
 
     pub fn problems(&self) -> Vec<Problem> {
-        let rules = [low_disk, slow_disk, slow_commits, clock_skew, certificate_expires, set_aside, fault_injected];
-        rules.iter().filter_map(|rule| rule(self)).chain(slow_links(self)).collect()
+        if self.is_removed {
+            return vec![Kind::Removed.problem(self.node, "was removed from the cluster, and has stopped serving")];
+        }
+        let rules = [
+            low_disk,
+            slow_disk,
+            slow_commits,
+            clock_skew,
+            certificate_expires,
+            backup_overdue,
+            set_aside,
+            reload_failed,
+            fault_injected,
+        ];
+        rules.iter().filter_map(|rule| rule(self)).chain(slow_links(self)).chain(unavailable_handlers(self)).collect()
     }
 }
 
@@ -86,6 +110,24 @@ fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
         days => format!("certificate expires within {} days", days + 1),
     };
     Some(Kind::CertificateExpires.problem(sample.node, detail))
+}
+
+fn reload_failed(sample: &NodeSample) -> Option<Problem> {
+    let error = sample.reload_error.as_ref()?;
+    Some(Kind::ReloadFailed.problem(sample.node, format!("cannot reload: {error}")))
+}
+
+fn unavailable_handlers(sample: &NodeSample) -> impl Iterator<Item = Problem> {
+    sample.unavailable_handlers.iter().map(|(handler, why)| Problem {
+        handler: handler.clone(),
+        ..Kind::HandlerUnavailable.problem(sample.node, format!("cannot run handler {handler}: {why}"))
+    })
+}
+
+fn backup_overdue(sample: &NodeSample) -> Option<Problem> {
+    let hours = sample.backup_age_ms? / HOUR_MS;
+    (hours >= BACKUP_HOURS_MAX)
+        .then(|| Kind::BackupOverdue.problem(sample.node, format!("the last complete backup is {hours} hours old")))
 }
 
 fn set_aside(sample: &NodeSample) -> Option<Problem> {

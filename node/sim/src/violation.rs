@@ -31,6 +31,9 @@ pub enum Violation {
     /// A change took effect without its entry in the audit log.
     #[error("{node} has applied entry {index}, and its audit log lacks it")]
     NotAudited { node: NodeId, index: u64 },
+    /// A committed change of settings or addresses is not in effect.
+    #[error("{node} has applied entry {index}, and its configuration lacks it")]
+    ConfigLost { node: NodeId, index: u64 },
     /// A node takes its own state for wrong.
     #[error("{node} has another state than a majority as of entry {index}")]
     Diverged { node: NodeId, index: Index },
@@ -107,13 +110,13 @@ pub enum Violation {
     #[error("{what} has ended on {node} at least {early_ms} ms before its time")]
     EndedEarly { what: String, node: NodeId, early_ms: u64 },
     /// One of the laws in `load/features.rs`.
-    #[error("the law \"{law}\" is broken: {evidence}")]
+    #[error("the invariant \"{law}\" is broken: {evidence}")]
     Feature { law: &'static str, evidence: String },
     /// A time of a schedule is neither in its history nor missed.
     #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },
     /// One of the nine laws in `watchers/laws.rs`.
-    #[error("a watch at revision {revision} broke the law \"{law}\": {evidence}")]
+    #[error("a watch at revision {revision} broke the invariant \"{law}\": {evidence}")]
     Watch { law: &'static str, revision: i64, evidence: String },
     /// A reply or a node shows other keys than the whole operations of the log have left.
     #[error("the keys at revision {revision} are wrong: {evidence}")]

@@ -31,6 +31,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Limits"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
         "/raftdeck.v1.BulkActions/Act" | "/raftdeck.v1.BulkActions/RetryDependents" => OPERATORS,
+        "/raftdeck.v1.Configuration/GetConfig" => READERS,
+        "/raftdeck.v1.Configuration/ApplyConfig" | "/raftdeck.v1.Configuration/SetAddresses" => ADMINS,
         "/raftdeck.v1.Shares/ListShares" => READERS,
         "/raftdeck.v1.Shares/SetShare" | "/raftdeck.v1.Shares/FreeShare" => ADMINS,
 
@@ -44,9 +46,11 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Admin/FindKeys"
         | "/raftdeck.v1.Admin/SummarizeKeys" => READERS,
         "/raftdeck.v1.Admin/Backup"
+        | "/raftdeck.v1.Admin/RecordBackup"
         | "/raftdeck.v1.Groups/Place"
         | "/raftdeck.v1.Admin/TransferLeadership"
         | "/raftdeck.v1.Admin/Snapshot"
+        | "/raftdeck.v1.Admin/Reload"
         | "/raftdeck.v1.Admin/HealFaults" => OPERATORS,
         "/raftdeck.v1.Admin/AddMember" | "/raftdeck.v1.Admin/RemoveMember" | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
 

@@ -12,6 +12,7 @@ use std::{
 use futures_util::future::join_all;
 use raftdeck_diagnosis::{
     Kind,
+    disk_trend::DiskTrend,
     node::NodeSample,
     replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
     scan::Scan,
@@ -62,9 +63,11 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     let context = &source.groups[0];
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
     let mut set_aside = SetAside { data, bytes: 0, reading: None };
+    let mut disk_trend = DiskTrend::default();
     loop {
         let Some(sample) = node_sample(&source, set_aside.bytes().await).await else { return };
         let mut found = sample.problems();
+        found.extend(disk_trend.problem(&sample, millis(context.started.elapsed())));
         let mut queues = Vec::new();
         // The groups take turns, so that other work runs between them.
         for (group, kept) in source.groups.iter().zip(&mut watches) {
@@ -73,9 +76,13 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             let query = group.handle.query(move |replica, _| (watch.examine(&own, replica), watch));
             let Ok((report, watch)) = query.await else { return };
             *kept = watch;
-            found.extend(report.problems);
+            // The replicas of a removed node are out of touch, as they should be.
+            if !sample.is_removed {
+                found.extend(report.problems);
+            }
             queues.extend(report.queues);
         }
+        found.extend(super::file_differences::problems(context));
         found.extend(context.observer.counts.refusals.problems());
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {
             problem.node = context.node.0;
@@ -102,7 +109,8 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
     if context.cluster.executor.concurrency == 0 {
         return Executors::default();
     }
-    let own = context.cluster.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
+    let file = Arc::clone(&context.current_file.borrow());
+    let own = file.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
     Executors {
         names: context.book.members().into_iter().map(|member| member.name).collect(),
         handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect(),
@@ -125,8 +133,12 @@ async fn node_sample(source: &Source, set_aside_bytes: u64) -> Option<NodeSample
         median_round_trips_ms: context.book.known().iter().map(|peer| round_trip(peer.node)).collect(),
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
+        backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),
         certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
         set_aside_bytes,
+        reload_error: context.reloader.error(),
+        unavailable_handlers: context.unavailable_handlers.borrow().clone(),
+        is_removed: *context.is_removed.borrow(),
         has_faults: !context.faults.active().is_empty(),
     })
 }
@@ -230,7 +242,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         percent: used.bytes.saturating_mul(100) / used.limit.max(1),
         description: group + &used.describe(context.book.name_of(used.node), holder.as_deref()),
     });
-    sample.full_store = replica.machine().service().keys.full(context.cluster.keys.store_bytes());
+    sample.full_store = replica.machine().service().keys.full(context.effective_file().keys.store_bytes());
     sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
     sample
 }

@@ -17,7 +17,7 @@ use raftdeck_control::{
     },
     text::{
         Table,
-        certificates::{Listed, days, listed, paths},
+        certificates::{DAYS_MIN, Listed, days, listed, paths},
         count, host,
     },
 };
@@ -267,8 +267,15 @@ fn refresh_machines(path: &Path, file: &ClusterFile, out: &Out) -> Result<(), Fa
     }
     machines::fill(path, file)?;
     let how =
-        "and from there to /etc/raftdeck for a service; after a change of the cluster file, restart the nodes in turn";
+        "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
     out.note(&format!("copy the folders in {} to their machines, {how}", folder.display()))
+}
+
+/// Returns the name and the role in a certificate, if it is that of a client of this cluster, under its usual file name.
+pub(super) fn client_in(folder: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
+    let identity = read_certificates(path).and_then(|chain| Identity::of(&chain[0])).ok()?;
+    let Owner::Client { name, role } = identity.owner else { return None };
+    (identity.cluster == cluster_id && Files::of_client(folder, &name).certificate == path).then_some((name, role))
 }
 
 /// Returns the names of the files that it has written.
@@ -279,12 +286,8 @@ fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Resul
         made.push(format!("node.{}", node.name));
     }
     for path in paths(folder)? {
-        let owner = read_certificates(&path).and_then(|chain| Identity::of(&chain[0]));
-        if let Ok(Identity { cluster, owner: Owner::Client { name, role } }) = owner
-            && cluster == file.cluster_id
-            && Files::of_client(folder, &name).certificate == path
-        {
-            authority.sign_client(&cluster, &name, role, lasts)?;
+        if let Some((name, role)) = client_in(folder, &path, &file.cluster_id) {
+            authority.sign_client(&file.cluster_id, &name, role, lasts)?;
             made.push(format!("client.{name}"));
         } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
             out.note(&format!("{} is not renewed: it is of no node or client of this cluster", path.display()))?;
@@ -338,6 +341,20 @@ fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<Str
         .collect())
 }
 
+/// Returns the line for a certificate that can be used now.
+fn verdict(path: &Path) -> String {
+    let chain = read_certificates(path).unwrap_or_default();
+    let ends = chain.iter().filter_map(|certificate| expires(certificate).ok());
+    // One valid authority is enough, but a chain needs all of its certificates.
+    let end = if path.ends_with(AUTHORITIES) { ends.max() } else { ends.min() };
+    match end.map(|end| days(end.duration_since(SystemTime::now()).unwrap_or_default())) {
+        Some(left) if left < DAYS_MIN => {
+            format!("{}: ok, but it expires within {}; renew it", path.display(), count(left as usize + 1, "day"))
+        }
+        _ => format!("{}: ok", path.display()),
+    }
+}
+
 fn check(folder: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
     let all = problems(folder, file)?;
     if all.iter().all(|(name, _)| name == AUTHORITIES) {
@@ -345,9 +362,8 @@ fn check(folder: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
     }
     let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));
     out.print(&json!({ "folder": folder, "certificates": json }), || {
-        let line = |(file, problem): &(String, Option<String>)| {
-            problem.clone().unwrap_or_else(|| format!("{}: ok", folder.join(file).display()))
-        };
+        let line =
+            |(file, problem): &(String, Option<String>)| problem.clone().unwrap_or_else(|| verdict(&folder.join(file)));
         Vec::from_iter(all.iter().map(line)).join("\n")
     })?;
     match all.iter().filter(|(_, problem)| problem.is_some()).count() {

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod cert;
+pub mod config;
 pub mod doctor;
 pub mod faults;
 pub mod groups;
@@ -9,6 +10,7 @@ pub mod init;
 pub mod logs;
 pub mod members;
 pub mod placement;
+pub mod reload;
 pub mod share;
 pub mod status;
 pub mod up;

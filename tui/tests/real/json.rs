@@ -28,10 +28,12 @@ const NOT_SHOWN: &[&str] = &[
     "bench unsent",
     "chaos longest_outage_ms",
     "chaos violations[]",
+    "doctor contents",
     "doctor problems[]",
     "faults unreachable[]",
     "groups [].missing[]",
     "heal unreachable[]",
+    "init settings[]",
     "job cancelled_by",
     "job progress",
     "job schedule",
@@ -122,6 +124,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     let path = |name: &str| cluster.path(name).to_str().unwrap().to_owned();
     std::fs::write(path("payload"), b"\xff").unwrap();
     run("submit echo hi --wait");
+    run("reload");
     run("submit fail no --max-attempts 1 --wait");
     run(&format!("submit echo --file {} --wait", path("payload")));
     run(&format!("submit later --bulk {} --delay 1h", path("payload")));
@@ -227,6 +230,13 @@ async fn the_documented_fields_are_those_that_are_printed() {
         let words: Vec<&str> = line.split(' ').collect();
         add(words[0], &secure.call(&words).out);
     }
+    let mut edited = raftdeck_shared::cluster::ClusterFile::load(&secure.path("cluster.toml")).unwrap();
+    edited.jobs.keep_finished_days += 1;
+    let edited_path = path("edited.toml");
+    std::fs::write(&edited_path, edited.to_toml()).unwrap();
+    add("config", &secure.call(&["config", "apply", &edited_path, "--json"]).out);
+    add("config", &secure.call(&["config", "diff", "--json"]).out);
+    add("config", &secure.call(&["config", "show", "--json"]).out);
     let (backup, new) = (path("backup"), path("new"));
     let restore =
         Command::new(env!("CARGO_BIN_EXE_raftdeck")).args(["restore", &backup, "--dir", &new, "--json"]).output();

@@ -185,6 +185,15 @@ impl Admin for AdminService {
         self.record(&request, Asked::Backup(true), Vec::new()).around(&self.context, begin).await.map(Response::new)
     }
 
+    async fn record_backup(
+        &self,
+        _: Request<wire::RecordBackupRequest>,
+    ) -> Result<Response<wire::RecordBackupReply>, Status> {
+        let stored = self.context.last_backup.record(raftdeck_host::clock::wall_ms()).await;
+        stored.map_err(|error| Status::internal(format!("cannot store the time of the backup: {error}")))?;
+        Ok(Response::new(wire::RecordBackupReply {}))
+    }
+
     async fn summarize_keys(
         &self,
         request: Request<wire::SummarizeKeysRequest>,
@@ -203,6 +212,13 @@ impl Admin for AdminService {
         Ok(Response::new(wire::ProcessLogReply { lines: raftdeck_host::telemetry::recent_log::lines() }))
     }
 
+    async fn reload(&self, request: Request<wire::ReloadRequest>) -> Result<Response<wire::ReloadReply>, Status> {
+        let asked = wire::OperatorRequest { local_command: "reload".into(), ..Default::default() };
+        let record = Record::new(&self.context, &Caller::of(&request), asked);
+        let reload = async { Arc::clone(&self.context.reloader).reload().await.map_err(Status::aborted) };
+        record.around(&self.context, reload).await.map(Response::new)
+    }
+
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {
         membership::members(&self.context).await.map(Response::new)
     }
@@ -211,10 +227,10 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::AddMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
-        let wire::AddMemberRequest { node, name, peer, api, learner_only } = request.get_ref().clone();
+        let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request.get_ref().clone();
         // The entry is written before the request is checked.
-        let [name, peer, api] = [name, peer, api].map(|text| format!("{text:.300}"));
-        let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api });
+        let [name, peer, api, etcd, http] = [name, peer, api, etcd, http].map(|text| format!("{text:.300}"));
+        let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
         let record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));
         let begun = record.around(&self.context, membership::add(&self.context, request.into_inner())).await?;
         record.move_to_log(&self.context).await;

@@ -64,6 +64,18 @@ pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Res
     Ok(queues)
 }
 
+pub async fn record_backup(credentials: &Credentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
+    let request = Request::new(wire::RecordBackupRequest {});
+    answer(
+        credentials,
+        api,
+        READ_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.record_backup(request).await },
+    )
+    .await
+}
+
 pub async fn inject(
     credentials: &Credentials,
     api: &str,
@@ -118,6 +130,13 @@ pub async fn search_audit(
         }
         reply => reply,
     }
+}
+
+/// Makes a node read its cluster file and its certificates again.
+pub async fn reload(credentials: &Credentials, api: &str) -> Result<wire::ReloadReply, Status> {
+    let request = Request::new(wire::ReloadRequest {});
+    answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
+        .await
 }
 
 /// Compacts the log of a node as far as possible.
