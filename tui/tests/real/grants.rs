@@ -6,7 +6,10 @@ use raftdeck_shared::{
     etcd::etcdserverpb as pb,
     wire,
 };
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{wait_for, wanted},
+};
 use tonic::Code;
 
 use super::{
@@ -73,7 +76,13 @@ async fn a_limited_operator_purges_counts_and_reads_only_what_is_its_own() {
             wire::Failure { lease: Some(wire::LeaseRef { job: job.id, token: job.token }), ..Default::default() };
         admin.call(wire::FailRequest { failures: vec![failure], ..Default::default() }, WITHIN).await.unwrap();
     }
-    cluster.run("snapshot n1");
+    // The count comes from the state database, which is written with a delay.
+    let viewer = add_user(&cluster, "eve", "viewer", &[]);
+    wait_for("both jobs to be counted", WITHIN, async || {
+        let all = jobs(connect(&cluster, &viewer)).list(wire::ListRequest::default()).await.unwrap();
+        wanted(all.into_inner().discarded, |discarded| *discarded == 2)
+    })
+    .await;
     let list = wire::ListRequest { queue: "mail".into(), ..Default::default() };
     assert_eq!(jobs(connect(&cluster, &token)).list(list).await.unwrap().into_inner().discarded, 1);
     let limits = call(&cluster, &token, "limits");
@@ -81,7 +90,7 @@ async fn a_limited_operator_purges_counts_and_reads_only_what_is_its_own() {
     assert_refused(&call(&cluster, &token, "purge 1 2"), "there is no job 2");
     assert_eq!(call(&cluster, &token, "purge 1 --json").json()["purged"], 1);
     assert_refused(&call(&cluster, &token, "keys get a"), "without a key prefix");
-    assert_refused(&call(&cluster, &add_user(&cluster, "eve", "viewer", &[]), "purge 2"), "may not change jobs");
+    assert_refused(&call(&cluster, &viewer, "purge 2"), "may not change jobs");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
