@@ -61,7 +61,7 @@ static FIRST: &[Verb] = &[
     Verb::of::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
     Verb::of::<init::Init>(
         "init",
-        "Prepare a cluster on several machines: its file, its certificates, and a folder for each machine",
+        "Prepare a deployment: write the cluster file, certificates, and a folder for each machine",
     ),
     Verb::of::<status::Status>("status", "Show cluster health: nodes, leader, quorum, queues"),
     Verb::of::<groups::Groups>("groups", "List Raft groups with their leaders and replicas"),
@@ -101,17 +101,14 @@ static LATER: &[Verb] = &[
         "audit",
         "Show the audit log: operator requests with their time, user, address, arguments and outcome",
     ),
-    Verb::of::<cert::Ca>("cert ca", "Create the authority that signs certificates"),
-    Verb::of::<cert::Node>("cert node", "Make the certificate of a node, or those of all nodes of the cluster file"),
-    Verb::of::<cert::Client>("cert client", "Make a certificate for a person or a program"),
-    Verb::of::<cert::All>(
-        "cert all",
-        "Make what is missing or expires soon: the authority, and the certificates of the nodes and of these commands",
-    ),
-    Verb::of::<cert::Renew>("cert renew", "Make all certificates of the folder again, with the same names and roles"),
+    Verb::of::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
+    Verb::of::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
+    Verb::of::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
+    Verb::of::<cert::All>("cert all", "Create the CA, node and admin certificates that are missing or expire soon"),
+    Verb::of::<cert::Renew>("cert renew", "Reissue all certificates in the folder, with the same names and roles"),
     Verb::of::<cert::Check>(
         "cert check",
-        "Check the certificates of the folder, also those of another authority; exits with 1 if one cannot be used",
+        "Validate all certificates in the folder, including those from your own CA; exit with 1 if one cannot be used",
     ),
     Verb::of::<cert::List>("cert list", "List certificates, with their owners and when they expire"),
     Verb::of::<user::Set>(

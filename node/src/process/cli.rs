@@ -25,7 +25,7 @@ use super::{
 };
 use crate::reload::FileSource;
 
-/// One node of a Raftdeck cluster.
+/// Run one node of a Raftdeck cluster.
 #[derive(Debug, Parser)]
 #[command(version = raftdeck_shared::version::with_commit(), subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -35,23 +35,24 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Tool {
-    /// Check a cluster file: print a line for each mistake, and a warning for each program or certificate that this machine lacks.
-    /// Exits with 1 if there are mistakes, and with 2 if the file cannot be read
+    /// Validate a cluster file, and warn about programs or certificates that are missing on this machine.
+    /// Exit with 1 if the file has errors, or with 2 if it cannot be read
     Check {
+        /// Cluster file to validate
         file: PathBuf,
-        /// Count what this machine lacks as a mistake
+        /// Treat missing programs and certificates as errors
         #[arg(long)]
         machine: bool,
-        /// Check as with --machine, and require the certificate of this node
+        /// Require this node's certificate; implies --machine
         #[arg(long)]
         node: Option<String>,
-        /// Check only the file, for a machine that runs no node
+        /// Validate only the file; skip the checks of this machine
         #[arg(long, conflicts_with_all = ["node", "machine"])]
         file_only: bool,
     },
-    /// Ask the running node for its health. Exits with 1 if it does not answer or has no leader
+    /// Check the health of a running node. Exit with 1 if it does not answer or has no leader
     Health(Which),
-    /// Run the handlers of a cluster file as a worker, without being a node
+    /// Run the handlers of a cluster file in a separate worker process
     Worker(Worker),
 }
 
@@ -59,7 +60,7 @@ enum Tool {
 struct Run {
     #[command(flatten)]
     which: Which,
-    /// The data directory
+    /// Data directory
     #[arg(long, env = "RAFTDECK_DATA")]
     data: PathBuf,
     #[command(flatten)]
@@ -68,10 +69,10 @@ struct Run {
 
 #[derive(Debug, Args)]
 struct Which {
-    /// The cluster file
+    /// Cluster file
     #[arg(long, env = "RAFTDECK_CLUSTER")]
     cluster: PathBuf,
-    /// The node, by name or number
+    /// Name or id of the node
     #[arg(long, env = legacy::name_variable(env::var_os("RAFTDECK_NODE").as_deref()))]
     node: String,
 }

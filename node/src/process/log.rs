@@ -25,7 +25,7 @@ pub(super) struct LogOptions {
     /// Also write the log to this file
     #[arg(long, env = "RAFTDECK_LOG_FILE")]
     log_file: Option<PathBuf>,
-    /// The format of the log
+    /// Log format
     #[arg(long, env = "RAFTDECK_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     log_format: LogFormat,
 }
@@ -33,7 +33,7 @@ pub(super) struct LogOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum LogFormat {
     Text,
-    /// One object a line
+    /// One JSON object per line
     Json,
 }
 

@@ -31,7 +31,7 @@ const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(super) struct Worker {
-    /// The cluster file, with the addresses of the nodes and the handlers to run
+    /// Cluster file with the node addresses and the handlers to run
     #[arg(long, env = "RAFTDECK_CLUSTER")]
     cluster: PathBuf,
     /// Keep the folders of running jobs in this directory
@@ -40,7 +40,7 @@ pub(super) struct Worker {
     /// Register under this name, which no other worker or node may have [default: the host name and .worker]
     #[arg(long, env = "RAFTDECK_WORKER_NAME")]
     name: Option<String>,
-    /// Show this certificate, with its key and ca.crt beside it [default: the token in RAFTDECK_TOKEN, or client.worker.crt]
+    /// Authenticate with this certificate, which has its key and ca.crt beside it [default: the token in RAFTDECK_TOKEN, or client.worker.crt]
     #[arg(long, env = "RAFTDECK_CERT")]
     cert: Option<PathBuf>,
     /// Run at most this many jobs at a time

@@ -40,10 +40,10 @@ const REPLACED: &str = "new certificates replace those of the same name";
 
 #[derive(Debug, Args)]
 pub struct Ca {
-    /// Add a new authority and trust both; make all certificates again afterwards
+    /// Create a new CA and keep trusting the old one; run `cert renew` afterwards
     #[arg(long, conflicts_with = "forget_old")]
     replace: bool,
-    /// Trust only the newest authority
+    /// Trust only the newest CA
     #[arg(long)]
     forget_old: bool,
     /// Days until it expires
@@ -89,7 +89,7 @@ impl Execute for Ca {
 pub struct Node {
     /// Name of the node
     node: Option<String>,
-    /// More names and IP addresses of its machine, for clients that check them [default: those of its last certificate]
+    /// Additional host names and IP addresses for the certificate [default: those of its last certificate]
     #[arg(requires = "node", value_parser = host_or_wildcard)]
     hosts: Vec<String>,
     /// Days until it expires

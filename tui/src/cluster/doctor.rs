@@ -29,7 +29,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// Folder to create, or - to print the files [default: raftdeck-doctor- and the time]
+    /// Folder to create, or `-` to print the files [default: raftdeck-doctor- and the time]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
 }

@@ -40,7 +40,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub struct Init {
-    /// Name or IP address of each machine, by which the others and the clients reach it
+    /// Host name or IP address of each machine, reachable by clients and the other nodes
     #[arg(value_name = "HOST", required = true, value_parser = host)]
     hosts: Vec<String>,
     /// Folder to create
@@ -49,7 +49,7 @@ pub struct Init {
     /// Name of the cluster [default: a random one]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// API port; the peer port is 100 higher, and that for metrics 200
+    /// API port; the peer port is 100 higher, and the metrics port 200 higher
     #[arg(long, value_name = "P", default_value_t = 7101, value_parser = clap::value_parser!(u16).range(1..=65_200))]
     base_port: u16,
     /// Port for etcd clients
@@ -61,10 +61,10 @@ pub struct Init {
     /// Number of Raft groups; queues are spread over them
     #[arg(long, value_name = "G", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: u8,
-    /// Longest round trip between two machines; the election timeout is four to eight of them
+    /// Maximum round-trip time between machines; the election timeout is 4 to 8 times this
     #[arg(long, value_name = "DURATION", default_value = "300ms", value_parser = round_trip)]
     round_trip: Duration,
-    /// More names for the certificates of all nodes, such as that of a load balancer
+    /// Add these host names to every node certificate, e.g. for a load balancer
     #[arg(long, value_name = "HOST,..", value_delimiter = ',', value_parser = host)]
     also: Vec<String>,
     /// TOML file with a `[handlers.NAME]` table for each handler
@@ -73,7 +73,7 @@ pub struct Init {
     /// Restore this backup onto the machines, with its groups, handlers and settings
     #[arg(long, value_name = "BACKUP", conflicts_with = "groups")]
     from: Option<PathBuf>,
-    /// Folder with the old cluster's certificates; each client in it gets a new one with the same role
+    /// Reissue the client certificates in this folder for the new cluster, with the same roles
     #[arg(long, value_name = "DIR", requires = "from")]
     clients: Option<PathBuf>,
 }

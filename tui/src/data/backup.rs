@@ -60,7 +60,7 @@ const DRAFT_PREFIX: &str = ".raftdeck-backup-";
 
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// File to write, or - for stdout; with --keep, a folder
+    /// File to write, or `-` for stdout; with --keep, a folder
     file: PathBuf,
     /// Replace the file if it exists, unless the copy is incomplete or was made without a quorum
     #[arg(long)]

@@ -49,7 +49,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File written by `backup`, or by `etcdctl snapshot save`; - reads stdin
+    /// File written by `backup`, or by `etcdctl snapshot save`; `-` reads stdin
     file: PathBuf,
     #[command(flatten)]
     new: NewCluster,

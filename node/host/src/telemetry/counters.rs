@@ -74,7 +74,7 @@ impl Counts {
             ("raftdeck_server_leader_changes_seen", "Changes to another leader", &self.leader_changes),
             (
                 "raftdeck_server_proposals_failed",
-                "Operations that were lost, or may be, with the leadership",
+                "Operations that failed or have an unknown outcome because leadership was lost",
                 &self.failed_proposals,
             ),
             ("raftdeck_stale_leases", "Heartbeats and results of workers that had lost the job", &self.stale_leases),

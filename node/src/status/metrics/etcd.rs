@@ -61,7 +61,7 @@ impl AsEtcd {
             (
                 Counter,
                 "etcd_server_proposals_failed",
-                "Operations that were lost, or may be, with the leadership",
+                "Operations that failed or have an unknown outcome because leadership was lost",
                 failed,
             ),
             (Counter, "etcd_server_proposals_committed", "The last committed entry of the log", status.commit),
@@ -82,7 +82,7 @@ impl AsEtcd {
             (
                 Gauge,
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "The same, because there is nothing to defragment",
+                "Equal to the total size, because there is nothing to defragment",
                 bytes,
             ),
             (Gauge, "etcd_debugging_mvcc_keys_total", "Coordination keys", keys),

@@ -13,7 +13,7 @@ pub(super) fn statistics() -> Vec<(&'static str, &'static str, MetricType, f64)>
         ("process_cpu_seconds", "CPU time", Counter, system::cpu_seconds(pid)),
         ("process_resident_memory_bytes", "Memory of the process", Gauge, memory),
         ("process_open_fds", "Open files and connections", Gauge, files),
-        ("process_max_fds", "Most open files and connections", Gauge, files_max),
+        ("process_max_fds", "Maximum number of open files and connections", Gauge, files_max),
     ];
     all.into_iter().filter_map(|(name, help, kind, value)| Some((name, help, kind, value?))).collect()
 }

@@ -160,7 +160,7 @@ impl Scrape {
         out.gauge("raftdeck_server_proposals_pending", "Entries that are not committed yet", pending)?;
         out.gauge(
             "raftdeck_server_damaged",
-            "Whether the disk lost data, and is being refilled",
+            "Whether the disk lost data, and is being resynced",
             flag(status.damaged),
         )?;
         let ahead = status.clock_ahead_ms as f64 / 1000.0;
@@ -214,14 +214,14 @@ impl Scrape {
             })
         };
         out.gauges("raftdeck_memory_used_bytes", "Memory of jobs and keys, by the leader", lines(|of| of.used_bytes))?;
-        let help = "With so much memory of jobs and keys, new ones are refused";
+        let help = "Memory limit for jobs and keys, beyond which new ones are refused";
         out.gauges("raftdeck_memory_limit_bytes", help, lines(|of| of.limit_bytes))
     }
 
     fn disk_and_network(&self, out: &mut Out<'_>) -> fmt::Result {
         let disk = self.status.disk_space.unwrap_or_default();
         out.gauge("raftdeck_disk_free_bytes", "Free space of the disk", disk.free_bytes as f64)?;
-        let limit = "With less free space, the node is low on disk space";
+        let limit = "Free space below which the node reports a low disk";
         out.gauge("raftdeck_disk_free_limit_bytes", limit, disk.limit_bytes as f64)?;
         let fsync = "How long writes of the log take, with their fsync";
         out.histograms("raftdeck_disk_wal_fsync_duration_seconds", fsync, [(Vec::new(), &self.fsync)])?;
@@ -252,7 +252,7 @@ impl Scrape {
         gauge("raftdeck_group_is_leader", "Whether the replica leads", &|g| flag(g.leader == node))?;
         gauge("raftdeck_group_term", "The term", &|g| g.term as f64)?;
         gauge("raftdeck_group_commit_index", "The last committed entry of the log", &|g| g.commit as f64)?;
-        gauge("raftdeck_group_damaged", "Whether the replica is being refilled", &|g| flag(g.damaged))?;
+        gauge("raftdeck_group_damaged", "Whether the replica is being resynced", &|g| flag(g.damaged))?;
         gauge("raftdeck_group_moving", "Whether a replica of the group is moving", &|g| flag(g.moving.is_some()))?;
         gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
         gauge("raftdeck_group_replicas_reached", "Replicas that the node reaches", &|g| {

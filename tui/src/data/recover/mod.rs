@@ -35,26 +35,26 @@ use crate::Out;
 
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// Name of a node that is left. With --group, the default is the one with the newest log
+    /// Surviving node to recover from. With --group, the default is the one with the newest log
     #[arg(required_unless_present = "group")]
     node: Option<String>,
-    /// Continue these groups of a running cluster, instead of making NODE a new cluster
+    /// Recover these groups within the running cluster, instead of creating a new cluster from NODE
     #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with_all = ["data", "to"])]
     group: Vec<u64>,
-    /// Continue the groups without any of their data
+    /// Restart the groups empty, without any of their data
     #[arg(long, requires = "group", conflicts_with = "set_aside")]
     empty: bool,
-    /// List the files that NODE has set aside; with --group, continue from them
+    /// List the data files that NODE has set aside (`*.damaged`); with --group, recover from them
     #[arg(long, requires = "node")]
     set_aside: bool,
-    /// Write the files that were set aside to a backup
+    /// Export the files that were set aside as a backup
     #[arg(long, value_name = "FILE", requires = "set_aside")]
     to: Option<PathBuf>,
-    /// The data directory of NODE, if it is not in a folder of `up`; for a new cluster, --cluster names a new cluster file with
-    /// this node alone
+    /// Data directory of NODE, if `up` did not create it. To create a new cluster, also pass --cluster with a new file that
+    /// lists only this node
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Do it; without this, only print what would be lost
+    /// Perform the recovery; without this flag, only print what would be lost
     #[arg(long)]
     accept_data_loss: bool,
 }
