@@ -104,7 +104,10 @@ static LATER: &[Verb] = &[
     Verb::of::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
     Verb::of::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
     Verb::of::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
-    Verb::of::<cert::All>("cert all", "Create the CA, node and admin certificates that are missing or expire soon"),
+    Verb::of::<cert::All>(
+        "cert all",
+        "Create a missing CA, and node and admin certificates that are missing or expiring",
+    ),
     Verb::of::<cert::Renew>("cert renew", "Reissue all certificates in the folder, with the same names and roles"),
     Verb::of::<cert::Check>(
         "cert check",
