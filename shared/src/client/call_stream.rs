@@ -1,13 +1,16 @@
 //! The stream of calls to one node, shared by all callers of a client.
 //!
 //! The first call opens the stream, also after it broke. Calls that arrive while a frame is being sent go into the next
-//! frame, so frames grow with the load and no call waits for others. A caller that stops waiting cancels only a forwarded claim;
+//! frame, so frames grow with the load and no call waits for others. A caller that stops waiting cancels only a forwarded claim or read;
 //! the answer to any other call is ignored when it comes.
 
-use std::{collections::HashMap, error::Error as _, sync::Arc};
+use std::{collections::HashMap, error::Error as _, sync::Arc, time::Duration};
 
 use prost::Message as _;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::{
+    sync::{Notify, mpsc, oneshot},
+    time::{Instant, MissedTickBehavior, interval_at},
+};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Status, Streaming};
 
@@ -31,13 +34,37 @@ const PENDING_MAX: usize = CALLS_MAX - 1;
 /// Most frames that wait for the connection.
 const FRAMES_WAITING_MAX: usize = 2;
 
+/// A node ends a stream that has carried no call for so long. An open stream keeps a connection slot of its peer.
+const FORWARDED_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// A call, and where its outcome goes.
 struct Asked {
     group: GroupId,
-    request: call::Request,
-    /// The caller for whom a node passes it on.
-    origin: Option<Origin>,
+    content: Content,
     answer: oneshot::Sender<Result<Outcome, Status>>,
+}
+
+/// What a call asks for.
+pub(super) enum Content {
+    Own(call::Request),
+    /// An operation that a node passes on for this caller.
+    Forwarded(call::Request, Origin),
+    /// A read that a node passes on.
+    Read(wire::ForwardRequest),
+}
+
+impl Content {
+    fn is_cancellable(&self) -> bool {
+        matches!(self, Content::Forwarded(call::Request::Claim(_), _) | Content::Read(_))
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Content::Own(request) => request.encoded_len(),
+            Content::Forwarded(request, origin) => request.encoded_len() + origin.encoded_len(),
+            Content::Read(read) => read.encoded_len(),
+        }
+    }
 }
 
 /// Whose calls a stream carries.
@@ -52,7 +79,7 @@ pub(super) enum Whose {
 #[derive(Clone, Debug)]
 pub(super) struct CallStream {
     asked: mpsc::Sender<Asked>,
-    /// Notified when the caller of a forwarded claim has gone.
+    /// Notified when the caller of a cancellable call has gone.
     gone: Arc<Notify>,
 }
 
@@ -81,24 +108,18 @@ impl CallStream {
 
     /// Sends a call and waits for its outcome.
     pub(super) async fn call(&self, group: GroupId, request: call::Request) -> Result<Outcome, Status> {
-        match self.call_as(group, request, None).await? {
+        match self.send(group, Content::Own(request)).await? {
             Outcome::Failure(failure) => Err(calls::status(failure)),
             outcome => Ok(outcome),
         }
     }
 
     /// Fails only if the node has not answered.
-    pub(super) async fn call_as(
-        &self,
-        group: GroupId,
-        request: call::Request,
-        origin: Option<Origin>,
-    ) -> Result<Outcome, Status> {
+    pub(super) async fn send(&self, group: GroupId, content: Content) -> Result<Outcome, Status> {
         let (answer, answered) = oneshot::channel();
-        let is_forwarded_claim = origin.is_some() && matches!(request, call::Request::Claim(_));
-        let mut awaited = Awaited { answered, gone: is_forwarded_claim.then_some(&self.gone) };
+        let mut awaited = Awaited { answered, gone: content.is_cancellable().then_some(&self.gone) };
         let ended = || Status::unavailable("the stream of calls ended");
-        self.asked.send(Asked { group, request, origin, answer }).await.map_err(|_| ended())?;
+        self.asked.send(Asked { group, content, answer }).await.map_err(|_| ended())?;
         (&mut awaited.answered).await.map_err(|_| ended())?
     }
 }
@@ -111,11 +132,22 @@ struct Pending {
 }
 
 impl Pending {
-    fn add(&mut self, frame: &mut wire::ForwardFrame, Asked { group, request, origin, answer }: Asked) {
+    fn add(&mut self, frame: &mut wire::ForwardFrame, Asked { group, content, answer }: Asked) {
         self.last += 1;
         self.callers.insert(self.last, answer);
-        frame.calls.push(wire::Call { number: self.last, group: group.0, request: Some(request) });
-        frame.origins.extend(origin);
+        let request = match content {
+            Content::Own(request) => Some(request),
+            Content::Forwarded(request, origin) => {
+                frame.origins.push(origin);
+                Some(request)
+            }
+            Content::Read(read) => {
+                frame.origins.push(Origin::default()); // The read names its caller.
+                frame.reads.push(wire::ForwardRequest { call: self.last, ..read });
+                None
+            }
+        };
+        frame.calls.push(wire::Call { number: self.last, group: group.0, request });
     }
 
     fn answered(&mut self, frame: wire::AnswerFrame) {
@@ -165,7 +197,7 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
             }
         };
         let status = match opened {
-            Ok(answers) => exchange(&mut pending, &mut waiting, &gone, frames, answers.into_inner()).await,
+            Ok(answers) => exchange(whose, &mut pending, &mut waiting, &gone, frames, answers.into_inner()).await,
             Err(status) => status,
         };
         pending.broken(&status);
@@ -174,6 +206,7 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
 
 /// Sends calls and receives answers until the stream breaks. Returns why it did.
 async fn exchange(
+    whose: Whose,
     pending: &mut Pending,
     waiting: &mut mpsc::Receiver<Asked>,
     gone: &Notify,
@@ -181,6 +214,9 @@ async fn exchange(
     mut answers: Streaming<wire::AnswerFrame>,
 ) -> Status {
     let (mut must_cancel, mut is_stopping) = (false, false);
+    let mut idle_checks = interval_at(Instant::now() + FORWARDED_IDLE_TIMEOUT, FORWARDED_IDLE_TIMEOUT);
+    idle_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut last_at_check = 0;
     while !(is_stopping && pending.callers.is_empty()) {
         let takes_calls = pending.has_room() || is_stopping;
         tokio::select! {
@@ -206,6 +242,11 @@ async fn exchange(
                 Some((permit, first)) => permit.send(gather(first, waiting, pending)),
                 None => return Status::unavailable("the stream of calls broke"),
             },
+            _ = idle_checks.tick(), if matches!(whose, Whose::Forwarded) && pending.callers.is_empty() => {
+                if std::mem::replace(&mut last_at_check, pending.last) == pending.last {
+                    return Status::unavailable("the stream of calls was idle");
+                }
+            }
         }
     }
     stopping()
@@ -218,15 +259,15 @@ fn stopping() -> Status {
 
 /// Puts the first call and those that wait behind it into a frame.
 fn gather(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::ForwardFrame {
-    let bytes_of = |asked: &Asked| asked.request.encoded_len() + asked.origin.as_ref().map_or(0, Origin::encoded_len);
-    let (mut bytes, mut frame) = (bytes_of(&first), wire::ForwardFrame::default());
+    let mut bytes = first.content.bytes();
+    let mut frame = wire::ForwardFrame::default();
     pending.add(&mut frame, first);
     while frame.calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES && pending.has_room() {
         let Ok(next) = waiting.try_recv() else { break };
         if next.answer.is_closed() {
             continue; // Its caller has stopped waiting.
         }
-        bytes += bytes_of(&next);
+        bytes += next.content.bytes();
         pending.add(&mut frame, next);
     }
     frame

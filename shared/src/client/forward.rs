@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use prost::Message;
-use tonic::{Request, Response, Status};
+use prost::{Message, bytes::Bytes};
+use tonic::{Code, Request, Response, Status};
 
 use super::{
     API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
     attempts::{Deadline, Repeat, Requester},
+    call_stream::Content,
     groups::Router,
     routes::Route,
     sessions::Sessions,
@@ -54,8 +55,7 @@ impl Client {
         within: Duration,
         grace: Duration,
     ) -> Result<Rep, ClientError> {
-        let (group, origin) = (self.requester.routes.group.0, self.origin.as_deref().cloned());
-        let request = ForwardRequest { group, origin, method: method.into(), message: message.encode_to_vec().into() };
+        let request = self.forward_request(method, message);
         let attempt = |route: Route, limit| {
             let request = self.request(request.clone(), limit);
             let mut client = GroupsClient::new(route.channel).max_decoding_message_size(FORWARD_BYTES_MAX);
@@ -64,7 +64,44 @@ impl Client {
         let repeat = if method == Method::Call { Repeat::Forbidden } else { Repeat::Allowed };
         let reply =
             self.requester.attempt(Deadline::after(within).with_grace(grace), within + grace, repeat, attempt).await?;
-        Rep::decode(reply.message).map_err(|error| ClientError::Unknown(format!("the reply cannot be read: {error}")))
+        decode_reply(reply.message)
+    }
+
+    /// As [`Client::forward`], for a read with a small request and reply. It travels on the stream that all callers share.
+    #[doc(hidden)]
+    pub async fn forward_read<Rep: Message + Default>(
+        &self,
+        method: Method,
+        message: &impl Message,
+        within: Duration,
+        grace: Duration,
+    ) -> Result<Rep, ClientError> {
+        let attempt = |route: Route, _| async move {
+            let read = Content::Read(self.forward_request(method, message));
+            match route.forwarded.send(self.requester.routes.group, read).await? {
+                Outcome::Keys(answer) => Ok(answer.reply),
+                Outcome::Failure(failure) => Err(calls::status(failure)),
+                _ => Err(Status::internal("expected the reply to a read, got that to an operation")),
+            }
+        };
+        let deadline = Deadline::after(within).with_grace(grace);
+        match self.requester.attempt(deadline, within + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
+            // The leader may run a release whose stream takes no reads.
+            Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => {
+                Box::pin(self.forward(method, message, deadline.left(), grace)).await
+            }
+            reply => decode_reply(reply?),
+        }
+    }
+
+    fn forward_request(&self, method: Method, message: &impl Message) -> ForwardRequest {
+        ForwardRequest {
+            group: self.requester.routes.group.0,
+            origin: self.origin.as_deref().cloned(),
+            method: method.into(),
+            message: message.encode_to_vec().into(),
+            call: 0,
+        }
     }
 
     /// As [`Client::forward`], on a stream that all callers share. It looks for another leader after a failure for which
@@ -80,7 +117,8 @@ impl Client {
     ) -> Result<Result<Outcome, Status>, ClientError> {
         let attempt = |route: Route, _| async move {
             let origin = self.origin.as_deref().cloned().unwrap_or_default();
-            match route.forwarded.call_as(self.requester.routes.group, request.clone(), Some(origin)).await? {
+            match route.forwarded.send(self.requester.routes.group, Content::Forwarded(request.clone(), origin)).await?
+            {
                 Outcome::Failure(failure) => match calls::status(failure) {
                     status if is_not_done(&status) => Err(status),
                     status => Ok(Err(status)),
@@ -111,4 +149,8 @@ impl Client {
             None => Ok(self.read(request, deadline, rpc).await?),
         }
     }
+}
+
+fn decode_reply<Rep: Message + Default>(reply: Bytes) -> Result<Rep, ClientError> {
+    Rep::decode(reply).map_err(|error| ClientError::Unknown(format!("the reply cannot be read: {error}")))
 }

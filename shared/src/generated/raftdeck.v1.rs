@@ -4759,6 +4759,10 @@ pub struct ForwardFrame {
     /// as in `CallFrame`
     #[prost(message, repeated, tag = "70")]
     pub refused: ::prost::alloc::vec::Vec<Answer>,
+    /// Each belongs to a call without a request, which is answered with the message of a `ForwardReply` in `keys.reply`, and can be
+    /// cancelled. A node that does not know this field answers INVALID_ARGUMENT.
+    #[prost(message, repeated, tag = "71")]
+    pub reads: ::prost::alloc::vec::Vec<ForwardRequest>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -4773,6 +4777,9 @@ pub struct ForwardRequest {
     pub method: i32,
     #[prost(bytes = "bytes", tag = "4")]
     pub message: ::prost::bytes::Bytes,
+    /// in a `ForwardFrame`: the number of its call
+    #[prost(uint64, tag = "70")]
+    pub call: u64,
 }
 /// Nested message and enum types in `ForwardRequest`.
 pub mod forward_request {

@@ -162,7 +162,46 @@ async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_cal
         wanted(jobs, |jobs| !jobs.is_empty())
     })
     .await;
-    assert!(taken < 100, "{taken} jobs went to the 256 claims on the stream, long after their callers had gone");
+    assert!(taken < 100, "{taken} jobs went to the claims on the streams, long after their callers had gone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_claim_is_served_behind_more_idle_ones_than_a_connection_has_streams() {
+    claim_behind_idle_ones(vec![queue(2)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_over_several_groups_is_served_behind_many_idle_ones() {
+    claim_behind_idle_ones(vec![queue(2), queue(3)]).await;
+}
+
+async fn claim_behind_idle_ones(queues: Vec<String>) {
+    let cluster = start(3, 1);
+    ready(&cluster).await;
+    let statuses = cluster.statuses().await;
+    let other = statuses.iter().find(|status| status.groups[1].voters != [status.node]).unwrap();
+    let claim = wire::ClaimRequest { queues, ..claim(50_000, None) };
+    let idle = wire::ClaimRequest { handlers: vec!["idle".into()], ..claim.clone() };
+    // The delay makes the claim wait for the job.
+    let submit = wire::SubmitRequest { job: Some(NewJob { delay_ms: 1_000, ..job("own", 2) }), session: None };
+    let mut streams = Vec::new();
+    for _ in 0..3 {
+        let mut requests = vec![call::Request::Claim(idle.clone()); 600];
+        requests.extend([call::Request::Submit(submit.clone()), call::Request::Claim(claim.clone())]);
+        let calls =
+            (1..).zip(requests).map(|(number, request)| wire::Call { number, group: 0, request: Some(request) });
+        let frame = wire::CallFrame { calls: calls.collect(), ..Default::default() };
+        let mut answers = cluster.jobs(&other.name).calls(tokio_stream::iter([frame])).await.unwrap().into_inner();
+        // The idle claims must still be waiting, so only the submit and the last claim have answers.
+        let mut answered = Vec::new();
+        while answered.len() < 2 {
+            answered.extend(answers.message().await.unwrap().unwrap().answers);
+        }
+        answered.sort_by_key(|answer| answer.number);
+        assert_eq!(Vec::from_iter(answered.iter().map(|answer| answer.number)), [601, 602]);
+        assert!(matches!(&answered[1].outcome, Some(Outcome::Claim(reply)) if reply.jobs.len() == 1), "{answered:?}");
+        streams.push(answers);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

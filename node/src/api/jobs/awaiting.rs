@@ -34,7 +34,10 @@ impl Group {
                 let refused = if now.leads { Refused::NoMajority } else { Refused::NotLeader { leader: now.leader } };
                 return Err(self.status(&refused.into()));
             }
-            let query = self.handle().query(move |replica, _| replica.machine().service().jobs.claimable(&claim));
+            let query = async {
+                let _turn = self.looks.acquire().await;
+                self.handle().query(move |replica, _| replica.machine().service().jobs.claimable(&claim)).await
+            };
             if now.applied > after_index && query.await.map_err(|_| stopping())? {
                 return Ok(true);
             }

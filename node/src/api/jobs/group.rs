@@ -8,6 +8,7 @@ use raftdeck_replica::{
     group::{Applied, Machine, Refused},
     storage::{StateStore, StorageError},
 };
+use tokio::sync::Semaphore;
 use tokio_rusqlite::rusqlite::Connection;
 use tonic::Status;
 
@@ -25,17 +26,28 @@ use crate::{
     handle::{Handle, Proposal, ReplicaState, RequestError},
 };
 
+/// So many idle workers look for a job at a time. Thousands would fill the queue of the replica, which would then refuse submits.
+const LOOKS_MAX: usize = 16;
+
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) context: Arc<NodeContext>,
     pub(super) state_db: StateDb,
     pub(super) payloads: Payloads,
     pub(super) waiters: Waiters,
+    /// See [`LOOKS_MAX`].
+    pub(super) looks: Semaphore,
 }
 
 impl Group {
     pub(crate) fn new(context: Arc<NodeContext>, state_db: StateDb) -> Group {
-        Group { context, state_db, payloads: Payloads::default(), waiters: Waiters::default() }
+        Group {
+            context,
+            state_db,
+            payloads: Payloads::default(),
+            waiters: Waiters::default(),
+            looks: Semaphore::new(LOOKS_MAX),
+        }
     }
 
     pub(super) fn id(&self) -> GroupId {

@@ -160,7 +160,7 @@ struct CallStream {
     outcomes: mpsc::Receiver<(u64, group::Outcome)>,
     /// Calls and answers that need a look into the state database or other groups, or can be cancelled.
     lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
-    /// Those of the lookups that are forwarded claims which wait.
+    /// Those of the lookups that are forwarded reads, or forwarded claims which wait.
     cancellable: BTreeMap<u64, AbortHandle>,
     /// The claims that want to wait.
     waits: BTreeMap<u64, Wait>,
@@ -210,10 +210,10 @@ impl CallStream {
                 Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
                 frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
                     Some(frame) => {
-                        let wire::ForwardFrame { calls, origins, cancelled, refused } = frame.into_parts();
-                        cancelled.iter().filter_map(|number| self.cancellable.get(number)).for_each(AbortHandle::abort);
-                        wait_for_turn(calls.len()).await;
-                        self.take(calls, &origins, refused)?;
+                        let frame = frame.into_parts();
+                        frame.cancelled.iter().filter_map(|number| self.cancellable.get(number)).for_each(AbortHandle::abort);
+                        wait_for_turn(frame.calls.len()).await;
+                        self.take(frame)?;
                     }
                     None => is_open = false,
                 },
@@ -259,20 +259,21 @@ impl CallStream {
     }
 
     /// Hands the calls of a frame to the replicas of their groups. `refused` are the answers to those that were not decoded.
-    fn take(
-        &mut self,
-        calls: Vec<wire::Call>,
-        origins: &[wire::Origin],
-        refused: Vec<wire::Answer>,
-    ) -> Result<(), Status> {
+    fn take(&mut self, frame: wire::ForwardFrame) -> Result<(), Status> {
+        let wire::ForwardFrame { calls, origins, refused, reads, cancelled: _ } = frame;
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
-        let callers = self.callers(calls.len(), origins)?;
+        let callers = self.callers(calls.len(), &origins)?;
         let mut calls = Vec::from_iter(calls.into_iter().zip(callers));
         let mut refused = BTreeMap::from_iter(refused.into_iter().map(|answer| (answer.number, answer)));
+        let mut reads = BTreeMap::from_iter(reads.into_iter().map(|read| (read.call, read)));
         calls.retain_mut(|(call, caller)| {
+            if let Some(read) = reads.remove(&call.number) {
+                self.begin_read(read);
+                return false;
+            }
             if let Some(answer) = refused.remove(&call.number) {
                 self.ready.push(answer);
                 return false;
@@ -333,10 +334,7 @@ impl CallStream {
                 Err(status) => self.answer(number, Err(status)),
                 // The replica sees that the caller has gone when this future is dropped.
                 Ok((prepared, convert)) if self.is_forwarded && prepared.proposal.wait > Some(Duration::ZERO) => {
-                    let (outcome, cancel) = abortable(execute(Arc::clone(leader), prepared, convert, caller));
-                    self.cancellable.insert(number, cancel);
-                    let cancelled = |_| Err(Status::cancelled("the caller has gone"));
-                    self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
+                    self.begin_cancellable(number, execute(Arc::clone(leader), prepared, convert, caller).boxed());
                 }
                 // The leader reads or writes something first.
                 Ok((prepared, convert))
@@ -361,6 +359,25 @@ impl CallStream {
                 self.answer(number, Err(leader.group.status(&error)));
             }
         }
+    }
+
+    /// Begins a read that another node passes on.
+    fn begin_read(&mut self, read: wire::ForwardRequest) {
+        let number = read.call;
+        let forwarder = self.forwarder.clone();
+        let node = Caller::clone(&self.caller);
+        let outcome = async move {
+            let reply = forwarder.serve_forwarded(read, node).await?.into();
+            Ok(Outcome::Keys(wire::KeysReply { reply, applied: 0 }))
+        };
+        self.begin_cancellable(number, outcome.boxed());
+    }
+
+    fn begin_cancellable(&mut self, number: u64, outcome: BoxFuture<'static, Result<Outcome, Status>>) {
+        let (outcome, cancel) = abortable(outcome);
+        self.cancellable.insert(number, cancel);
+        let cancelled = |_| Err(Status::cancelled("the caller has gone"));
+        self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
     }
 
     /// Begins an operation on keys, which another node passes on.

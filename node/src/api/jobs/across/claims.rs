@@ -143,8 +143,8 @@ impl FanOut {
             let available = match self.forwarder.router.group(group).ok().filter(|own| own.leads()) {
                 Some(own) => own.until_claimable(request, caller).await.is_ok_and(|available| available),
                 None => {
-                    let client = self.forwarder.client_of(group, Some(caller), true);
-                    let reply = client.forward(Method::AwaitJobs, &request, PAUSE, left).await;
+                    let reply =
+                        self.forwarder.read(group, Some(caller), Method::AwaitJobs, &request, PAUSE, left).await;
                     // A leader of an older release cannot be asked, so the caller must try.
                     let is_older = matches!(reply, Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }));
                     if is_older {

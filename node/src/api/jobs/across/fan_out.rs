@@ -25,7 +25,10 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::jobs::{lookups::OTHER_GROUP_MAX, stream},
+    api::{
+        call::Call,
+        jobs::{lookups::OTHER_GROUP_MAX, stream},
+    },
 };
 
 /// Time for each of the steps of an event, after which a group gets it later.
@@ -67,28 +70,50 @@ impl FanOut {
         if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
             return Err(self.forwarder.router.session_without_group());
         }
-        // What is wrong with any part is refused before a group has done its own.
-        let (prepared, _) = stream::prepare(self.forwarder.router.first(), request.clone(), caller)?;
-        if let (Request::Claim(asked), Op::Claim(confined)) = (&mut request, prepared.proposal.op) {
-            asked.queues = confined.queues.iter().map(ToString::to_string).collect();
-        }
-        let (count, turn) = (self.forwarder.router.count(), self.forwarder.router.turn(session));
-        let outcome = match (Scope::of(&request, count), request) {
-            (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn, caller).await,
-            (Err(why), _) => Err(Status::invalid_argument(why)),
-            (Ok(Scope::Any(groups)), request) => {
-                self.forwarder.send(groups.in_turn(turn).next().expect("no scope is empty"), request, caller).await
-            }
-            (Ok(Scope::Each(groups) | Scope::Split(groups)), request) => match (groups.only(), request) {
-                (Some(group), request) => self.forwarder.send(group, request, caller).await,
-                (None, Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
-                (None, request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
-                (None, Request::Event(event)) => self.send_event_in(groups, event, caller).await,
-                (None, request @ Request::ChangeSchedule(_)) => self.change_schedule_in(groups, request, caller).await,
-                (None, request) => self.send_to_each(groups, &request, caller).await,
-            },
+        let _quota = self.check(&mut request, caller)?;
+        let turn = self.forwarder.router.turn(session);
+        let scope = Scope::of(&request, self.forwarder.router.count());
+        let only_group = match &scope {
+            Ok(Scope::Any(groups)) => groups.in_turn(turn).next(),
+            Ok(Scope::Each(groups) | Scope::Split(groups)) => groups.only(),
+            Err(_) => None,
+        };
+        let outcome = match only_group {
+            Some(group) => self.forwarder.send(group, request, caller).await,
+            // This future is large. Without the box, every call would allocate and copy it.
+            None => Box::pin(self.execute_in_several(scope, request, turn, caller)).await,
         };
         outcome.map_err(without_count)
+    }
+
+    /// Refuses what is wrong with any part before a group has done its own, and confines a claim to the queues of its caller.
+    fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
+        let (prepared, _) = stream::prepare(self.forwarder.router.first(), request.clone(), caller)?;
+        if let (Request::Claim(asked), Op::Claim(confined)) = (request, prepared.proposal.op) {
+            asked.queues = confined.queues.iter().map(ToString::to_string).collect();
+        }
+        Ok(prepared.call)
+    }
+
+    async fn execute_in_several(
+        &self,
+        scope: Result<Scope, String>,
+        request: Request,
+        turn: usize,
+        caller: &Caller,
+    ) -> Result<Outcome, Status> {
+        let groups = scope.map(|(Scope::Any(groups) | Scope::Each(groups) | Scope::Split(groups))| groups);
+        match (groups, request) {
+            (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn, caller).await,
+            (Err(why), _) => Err(Status::invalid_argument(why)),
+            (Ok(groups), Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
+            (Ok(groups), request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
+            (Ok(groups), Request::Event(event)) => self.send_event_in(groups, event, caller).await,
+            (Ok(groups), request @ Request::ChangeSchedule(_)) => {
+                self.change_schedule_in(groups, request, caller).await
+            }
+            (Ok(groups), request) => self.send_to_each(groups, &request, caller).await,
+        }
     }
 
     /// These operations change nothing when they are done again, so a caller whose session has expired in one group may repeat them.

@@ -51,9 +51,15 @@ impl Forwarder {
 
     /// Returns a client of one group. It first asks the node that this one takes for the leader. `is_apart` selects the connections for RPCs that wait.
     pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, is_apart: bool) -> Client {
-        let client = if is_apart { &self.peers.waiting } else { &self.peers.client };
-        let client = caller
-            .map_or_else(|| client.in_group(group), |caller| client.on_behalf_of(caller.origin()).in_group(group));
+        self.aimed(if is_apart { &self.peers.waiting } else { &self.peers.client }, group, caller)
+    }
+
+    /// As [`Forwarder::client_of`], over the connections of `client`.
+    fn aimed(&self, client: &Client, group: GroupId, caller: Option<&Caller>) -> Client {
+        let mut client = client.in_group(group);
+        if let Some(caller) = caller {
+            client = client.on_behalf_of(caller.origin());
+        }
         if let Ok(served) = self.router.group(group) {
             let leader = served.context.handle.replica_state().borrow().leader;
             if let Some(leader) = served.context.redirect(leader).and_then(|node| served.context.book.find(node)) {
@@ -72,19 +78,20 @@ impl Forwarder {
     ) -> Result<Outcome, Status> {
         let leader = self.leader_here(group)?;
         if leader.group.leads() {
-            match leader.call(request.clone(), caller).await {
+            match Box::pin(leader.call(request.clone(), caller)).await {
                 Err(status) if is_not_done(&status) => {}
                 outcome => return outcome,
             }
         }
         let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
         let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-        let place = (wait_ms > 0).then(|| self.peers.waiting_on_stream.try_acquire());
-        let is_on_stream = !matches!(place, Some(Err(_)));
-        let (client, within) = (self.client_of(group, Some(caller), !is_on_stream), self.limit(LEADER_MAX));
-        let outcome = if is_on_stream {
-            client.forward_call(&request, (within, grace), is_not_done).await
+        let within = self.limit(LEADER_MAX);
+        let place = if wait_ms > 0 { self.peers.place_to_wait() } else { None };
+        let outcome = if wait_ms == 0 || place.is_some() {
+            let lane = place.as_ref().map_or(&self.peers.client, |place| place.client);
+            self.aimed(lane, group, Some(caller)).forward_call(&request, (within, grace), is_not_done).await
         } else {
+            let client = self.client_of(group, Some(caller), true);
             let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
             let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, within, grace)).await;
             answer.map(|answer| match answer.outcome {
@@ -101,6 +108,25 @@ impl Forwarder {
         }
     }
 
+    /// Passes a small read to the leader of a group, on a stream if one has room. The leader may take `wait` to answer.
+    pub(super) async fn read<Rep: Message + Default>(
+        &self,
+        group: GroupId,
+        caller: Option<&Caller>,
+        method: Method,
+        message: &impl Message,
+        within: Duration,
+        wait: Duration,
+    ) -> Result<Rep, ClientError> {
+        let place = if wait.is_zero() { self.peers.place_to_read() } else { self.peers.place_to_wait() };
+        match place {
+            Some(place) => self.aimed(place.client, group, caller).forward_read(method, message, within, wait).await,
+            None => {
+                Box::pin(self.client_of(group, caller, !wait.is_zero()).forward(method, message, within, wait)).await
+            }
+        }
+    }
+
     /// Serves a request that another node has passed on.
     pub(crate) async fn serve_forwarded(&self, request: wire::ForwardRequest, node: Caller) -> Result<Vec<u8>, Status> {
         let leader = self.leader_here(GroupId(request.group))?;
@@ -111,7 +137,7 @@ impl Forwarder {
             Method::Call => {
                 let request = decode::<wire::Call>(message)?.request;
                 let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
-                let outcome = match leader.call(request, caller).await {
+                let outcome = match Box::pin(leader.call(request, caller)).await {
                     Err(status) if is_not_done(&status) => return Err(status),
                     outcome => outcome.unwrap_or_else(|status| Outcome::Failure(calls::failure(&status))),
                 };
@@ -121,8 +147,8 @@ impl Forwarder {
                 wire::AwaitJobsReply { available: leader.group.until_claimable(decode(message)?, caller).await? }
                     .encode_to_vec()
             }
-            Method::Get => leader.read_job(decode(message)?, caller).await?.encode_to_vec(),
-            Method::List => page::list(&leader.group, &decode(message)?, caller).await?.encode_to_vec(),
+            Method::Get => Box::pin(leader.read_job(decode(message)?, caller)).await?.encode_to_vec(),
+            Method::List => Box::pin(page::list(&leader.group, &decode(message)?, caller)).await?.encode_to_vec(),
             Method::Limits => leader.group.read_limits(decode(message)?, caller).await?.encode_to_vec(),
             Method::Workers => leader.group.read_workers(decode(message)?).await?.encode_to_vec(),
             Method::Schedules => leader.group.read_schedules(decode(message)?).await?.encode_to_vec(),

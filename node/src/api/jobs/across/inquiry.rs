@@ -30,6 +30,9 @@ use crate::{
     },
 };
 
+/// The prospect of a larger call gets its own RPC, so that it does not delay the calls on a stream.
+const SMALL_CALL_BYTES: usize = 64 << 10;
+
 /// New inquiries are added at the end: the place of one is its number between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Inquiry {
@@ -96,6 +99,8 @@ impl Forwarder {
         inquiry: &Inquiry,
         within: Duration,
     ) -> Result<T, Status> {
+        // Every claim over several groups asks each for its prospect. Other inquiries are rare, and may have large answers.
+        let is_small = matches!(inquiry, Inquiry::Prospect(call) if call.len() <= SMALL_CALL_BYTES);
         let inquiry = encode(inquiry, 64);
         let leader = self.leader_here(group)?;
         let started = Instant::now();
@@ -104,12 +109,15 @@ impl Forwarder {
             let here = timeout(within, leader.answer_inquiry(&inquiry, caller.unwrap_or(&Caller::nobody()))).await;
             answer = here.ok().filter(|answer| !answer.as_ref().is_err_and(is_not_done));
         }
+        let left = within.saturating_sub(started.elapsed());
         let answer: Result<Vec<u8>, Status> = match answer {
             Some(answer) => answer,
+            None if is_small => {
+                self.read(group, caller, Method::Inquiry, &inquiry, left, Duration::ZERO).await.map_err(not_done)
+            }
             None => {
                 let client = self.client_of(group, caller, false);
-                let left = within.saturating_sub(started.elapsed());
-                client.forward(Method::Inquiry, &inquiry, left, Duration::ZERO).await.map_err(not_done)
+                Box::pin(client.forward(Method::Inquiry, &inquiry, left, Duration::ZERO)).await.map_err(not_done)
             }
         };
         self.peers.set_silent(group, answer.as_ref().is_err_and(is_not_done));
