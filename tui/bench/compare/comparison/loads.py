@@ -53,6 +53,8 @@ SUBMITS = {"submits-1": Load("submits, 1 client", "submits", 1), "submits-64": L
 JOBS = Load("jobs, 64 in flight", "jobs", in_flight=64)
 ONE_GROUP = Load("1 group", "jobs", in_flight=1024, warm_up_s=1)
 MANY_GROUPS = Load("16 groups", "jobs", in_flight=1024, groups=16, warm_up_s=1)
+ANY_QUEUE = Load("16 groups, workers name no queue", "any-jobs", in_flight=1024, groups=16, warm_up_s=1)
+GROUPS = {"groups-1": ONE_GROUP, "groups-16": MANY_GROUPS, "groups-any": ANY_QUEUE}
 RATES = {f"rate-{rate}": Load(f"{rate:,} offered", "rate", 256, rate=rate) for rate in (1000, 4000, 8000, 16000)}
 # Reads come first, so that no writes of an earlier load run beside them.
 KEYS = {
@@ -62,7 +64,7 @@ KEYS = {
     "puts-256": Load("puts, 256 clients", "puts", 256),
     "watch": Load("events for 1,000 watchers", "watch", 1000),
 }
-LOADS = {**SUBMITS, "jobs-64": JOBS, "groups-1": ONE_GROUP, "groups-16": MANY_GROUPS, **RATES, **KEYS}
+LOADS = {**SUBMITS, "jobs-64": JOBS, **GROUPS, **RATES, **KEYS}
 
 
 def queue_names(prefix: str, groups: int) -> list[str]:
@@ -153,7 +155,7 @@ def keys(plan: Plan, results: Results) -> None:
 
 
 def groups(plan: Plan, results: Results) -> None:
-    for load in (MANY_GROUPS, ONE_GROUP) if plan.is_reversed else (ONE_GROUP, MANY_GROUPS):
+    for load in reversed(GROUPS.values()) if plan.is_reversed else GROUPS.values():
         side_by_side(plan, results, [load])
 
 
@@ -213,9 +215,9 @@ def throughput_report(results: Results) -> Report:
 
 def groups_report(results: Results) -> Report:
     one = results.cases[ONE_GROUP.title]
-    many = results.cases[MANY_GROUPS.title]
-    rows = [([system], quotients(many[system], one[system])) for system in one]
-    ratios = page.table([f"{MANY_GROUPS.title} ÷ {ONE_GROUP.title}"], rows)
+    cases = [MANY_GROUPS.title, ANY_QUEUE.title]
+    rows = [([case, system], quotients(results.cases[case][system], one[system])) for case in cases for system in one]
+    ratios = page.table([f"÷ {ONE_GROUP.title}", "system"], rows)
     return Report(f"{page.medians(results, COLUMNS)}\n\n{ratios}")
 
 

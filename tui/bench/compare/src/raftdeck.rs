@@ -73,6 +73,8 @@ impl Connection {
 pub struct Raftdeck {
     connections: Vec<Rc<Connection>>,
     queues: Vec<String>,
+    /// Whether the workers name no queue, so that each claim concerns all groups.
+    claims_anywhere: bool,
 }
 
 impl Raftdeck {
@@ -81,7 +83,7 @@ impl Raftdeck {
         for _ in 0..options.connections() {
             connections.push(Connection::open(&options.endpoints[0]).await?);
         }
-        Ok(Raftdeck { connections, queues: options.names.clone() })
+        Ok(Raftdeck { connections, queues: options.names.clone(), claims_anywhere: options.workload == "any-jobs" })
     }
 }
 
@@ -93,6 +95,7 @@ impl Queue for Raftdeck {
         Ok(Client {
             connection: self.connections[number % self.connections.len()].clone(),
             queue: self.queues[number % self.queues.len()].clone(),
+            claims_anywhere: self.claims_anywhere,
             name: format!("w{number}"),
             claimed: VecDeque::new(),
         })
@@ -106,6 +109,7 @@ impl Queue for Raftdeck {
 pub struct Client {
     connection: Rc<Connection>,
     queue: String,
+    claims_anywhere: bool,
     name: String,
     claimed: VecDeque<wire::ClaimedJob>,
 }
@@ -118,7 +122,7 @@ impl Client {
             }
             let claim = wire::ClaimRequest {
                 worker: self.name.clone(),
-                queues: vec![self.queue.clone()],
+                queues: if self.claims_anywhere { Vec::new() } else { vec![self.queue.clone()] },
                 handlers: vec![HANDLER.into()],
                 max_jobs: PREFETCH.into(),
                 lease_ms: LEASE_MS,

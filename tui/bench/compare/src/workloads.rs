@@ -52,8 +52,8 @@ pub async fn run(queue: impl Queue, options: &Options) -> Result<()> {
     match options.workload.as_str() {
         "submits" => closed_loop(producers, options).await?,
         "rate" => fixed_rate(producers, options).await?,
-        "jobs" => end_to_end(&queue, producers, options).await?,
-        other => bail!("expected submits, rate or jobs for --workload, got {other}"),
+        "jobs" | "any-jobs" => end_to_end(&queue, producers, options).await?,
+        other => bail!("expected submits, rate, jobs or any-jobs for --workload, got {other}"),
     }
     queue.close().await
 }
