@@ -40,9 +40,6 @@ use crate::{
 /// Maximum of the messages, and of the requests, that are taken for one run.
 const TAKEN_MAX: usize = 512;
 
-/// Small queries, such as reads of single keys, share one run for so long. Other inputs wait meanwhile.
-const QUERIES_TIME_MAX: Duration = Duration::from_micros(200);
-
 /// Time for a node that stops to end its work on the state database. To check a large one takes seconds.
 const STATE_WRITTEN_WITHIN: Duration = Duration::from_millis(300);
 
@@ -193,14 +190,13 @@ impl Driver {
         }
     }
 
-    /// A query may be slow, so this stops once queries have taken [`QUERIES_TIME_MAX`].
+    /// Stops after a query, which may have been slow, so that the other inputs are handled without more delay.
     fn take_requests(&mut self) {
-        let began = Instant::now();
         for _ in 0..TAKEN_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
             let is_query = matches!(request, FromCaller::Query(..));
             self.take(request);
-            if is_query && began.elapsed() >= QUERIES_TIME_MAX {
+            if is_query {
                 break;
             }
         }
