@@ -20,9 +20,9 @@ const CHANGES_MAX: usize = 1_000;
 /// Most watches of this node.
 const WATCHES_MAX: usize = 1_000_000;
 
-/// After waking many watches, the feed pauses for about as long as their responses take. The next changes then share a response,
+/// After waking many watches, the feed pauses for a few times as long as their responses take. The next changes then share a response,
 /// and the writers of a much-watched key do not wait for its watchers.
-const WATCHES_PER_MS: u64 = 50;
+const WATCHES_PER_MS: u64 = 16;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The pause while there is no watch.
