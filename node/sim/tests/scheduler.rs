@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{NewJob, Op, Submit};
+use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, RoleKind, StorageId};
 use raftdeck_replica::{
     group::{Guard, Refused, Retention, Ticket},
@@ -31,13 +31,17 @@ struct Host {
 impl Host {
     /// The leader of a group with one node, whose state database is behind after any submit.
     fn new(uncommitted_bytes_max: usize) -> Host {
+        Host::with_retention(uncommitted_bytes_max, Retention::default().cold())
+    }
+
+    fn with_retention(uncommitted_bytes_max: usize, retention: Retention) -> Host {
         let (node, group, drive) = (NodeId(1), GroupId::FIRST, Drive::new(1));
         let settings = Settings {
             group,
             has_other_groups: false,
             raft: Config { uncommitted_bytes_max, ..Config::new(node, StorageId(1), Membership::of([node]), 1) },
             tick_ms: 10,
-            retention: Retention::default().cold(),
+            retention,
             guard: Guard::new([], &Default::default()),
             budget: Budget::new(1 << 30, &ClusterFile::default()),
             pacing: Pacing::DEFAULT,
@@ -170,4 +174,35 @@ fn a_backup_is_given_up_before_the_writes_beside_it_fill_the_disk() {
     assert_eq!(host.drive.file_bytes("state.db-wal"), Some(0));
     host.finished(sealed);
     assert!(matches!(host.responses[&backup], Err(Refused::Full(_))));
+}
+
+/// Submits jobs of 1 KB, and cancels each after `in_flight` further ones. Returns the number of jobs in each write.
+fn jobs_of_writes(jobs: u64, in_flight: u64) -> Vec<usize> {
+    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut writes = Vec::new();
+    for id in 1..=jobs {
+        host.submit(1_000);
+        if id > in_flight {
+            host.ask(Proposal::of(Op::Cancel(Cancel { job: JobId(id - in_flight) })).into());
+        }
+        host.scheduler.tick(1, false, 1, DISK);
+        host.run();
+        if let Some(StateTask::Write { changes: Some(changes), .. }) = &host.state_task {
+            writes.push(changes.0.records.jobs.len());
+        }
+        host.end_state_tasks();
+    }
+    writes
+}
+
+#[test]
+fn a_growing_backlog_is_written_in_small_transactions() {
+    let writes = jobs_of_writes(1_500, u64::MAX);
+    assert!(writes.len() >= 5 && writes.iter().all(|jobs| *jobs <= 262), "{writes:?}");
+}
+
+#[test]
+fn jobs_in_flight_are_not_all_written_twice() {
+    let writes = jobs_of_writes(4_000, 300);
+    assert!((3_000..7_000).contains(&writes.iter().sum::<usize>()), "{writes:?}");
 }

@@ -1,4 +1,7 @@
 //! When the state database is written: at an interval, sooner under load, and without a pause while it is behind.
+//!
+//! A write finds some jobs in flight, which the next one must write again as finished. That *churn* is a cost of every write, so
+//! the more there is, the fewer writes are made.
 
 use raftdeck_raft::Index;
 
@@ -14,9 +17,19 @@ const DELETION_PAUSE_MS: u64 = 30;
 /// So many bytes of changes are written at the next tick. Commits wait behind a large flush on the same disk.
 const EARLY_WRITE_BYTES: usize = 256 << 10;
 
+/// Each job of churn raises that threshold by about the changes of three small jobs, up to the maximum.
+const CHURN_JOB_BYTES: usize = 2 << 10;
+const EARLY_WRITE_BYTES_MAX: usize = 2 << 20;
+
+/// From so many jobs of churn on, the interval between writes is longer by this factor.
+const CHURN_JOBS_MIN: usize = 16;
+const CHURN_INTERVAL_FACTOR: u64 = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct StateWrites {
     begun_ms: u64,
+    /// See [`churn_jobs`]; of the last write.
+    churn_jobs: usize,
     /// When to continue a deletion that has not fitted into the last write.
     continue_at_ms: Option<u64>,
     /// Whether a write has been due since the start. The first one continues what the last process has left to delete.
@@ -28,10 +41,13 @@ pub(super) struct StateWrites {
 
 impl StateWrites {
     pub(super) fn next_task(&mut self, cx: &mut Context, has_ticked: bool) -> Option<StateTask> {
-        let due_ms = (self.begun_ms + cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX));
+        let factor = if self.churn_jobs >= CHURN_JOBS_MIN { CHURN_INTERVAL_FACTOR } else { 1 };
+        let early_bytes = (EARLY_WRITE_BYTES + self.churn_jobs * CHURN_JOB_BYTES).min(EARLY_WRITE_BYTES_MAX);
+        let due_ms =
+            (self.begun_ms + factor * cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX));
         // A write is due at a tick. If the database was busy at that tick, it is due as soon as the database is free.
         let is_due = cx.now_ms >= if has_ticked { due_ms } else { due_ms + 2 * cx.settings.tick_ms };
-        let is_large = has_ticked && cx.replica.next_write_bytes() >= EARLY_WRITE_BYTES;
+        let is_large = has_ticked && cx.replica.next_write_bytes() >= early_bytes;
         if !cx.replica.is_state_usable() || !(is_due || is_large || cx.replica.is_state_behind()) {
             return None;
         }
@@ -40,6 +56,7 @@ impl StateWrites {
             return None;
         }
         self.begun_ms = cx.now_ms;
+        self.churn_jobs = changes.as_deref().map_or(0, |(changes, _)| churn_jobs(changes));
         // Retention goes by log time, so without an entry no further job is to be deleted. A low disk gets all free pages back.
         let is_disk_low = cx.disk.is_low();
         let may_delete = !self.has_begun || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
@@ -71,4 +88,12 @@ impl StateWrites {
     pub(super) fn has_had_its_turn(&self) -> bool {
         self.was_last_task
     }
+}
+
+/// Estimates how many jobs of a write the next one will write again: the unfinished ones, but no more than have just finished.
+/// A backlog that only grows, or only shrinks, has none.
+fn churn_jobs(changes: &Changes) -> usize {
+    let jobs = &changes.records.jobs;
+    let finished = jobs.iter().filter(|job| job.state.is_final()).count();
+    finished.min(jobs.len() - finished)
 }

@@ -25,9 +25,16 @@ const READ_CACHE_BYTES: u64 = 2 << 20;
 /// What a copy does at a time.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
-/// SQLite makes a checkpoint when the write-ahead log has so many pages. Commits wait behind its flush, whichever database it is
+/// SQLite makes a checkpoint when the write-ahead log has so many pages of the default size. Commits wait behind its flush, whichever database it is
 /// for, so this is a fifth of SQLite's default.
 const CHECKPOINT_PAGES: i64 = 200;
+
+/// The page size of a new log. Each flush rewrites a few pages, however little it adds, so small pages write less. Yet smaller
+/// ones would make large entries much slower.
+const LOG_PAGE_BYTES: i64 = 2048;
+
+/// The page size of the state database, and of a log that an earlier release has created.
+const DEFAULT_PAGE_BYTES: i64 = 4096;
 
 /// A write-ahead log that has grown beyond this is cut after its next checkpoint. A shorter one is reused, which is faster.
 const WAL_BYTES_KEPT: i64 = 32 << 20;
@@ -53,9 +60,13 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     {
         set("auto_vacuum", &INCREMENTAL)?;
     }
+    if file != STATE {
+        set("page_size", &LOG_PAGE_BYTES)?;
+    }
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
-    set("wal_autocheckpoint", &CHECKPOINT_PAGES)?;
+    let page_bytes: i64 = conn.value("pragma page_size").map_err(&error)?;
+    set("wal_autocheckpoint", &(CHECKPOINT_PAGES * DEFAULT_PAGE_BYTES / page_bytes))?;
     if file == STATE {
         set("journal_size_limit", &WAL_BYTES_KEPT)?;
         // Snapshots and backups have the pages as they are, so a deleted row must not stay in a page that is in use.
