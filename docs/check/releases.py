@@ -8,7 +8,6 @@ import repository
 
 CHANGELOG = "CHANGELOG.md"
 EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md")
-FIGURES = "docs/performance.md"  # A figure names the release with which it was measured.
 EXEMPT_SECTION = ("docs/design/storage.md", "## Formats")
 
 
@@ -24,7 +23,7 @@ def mention(changelog: str) -> re.Pattern[str]:
 def check() -> Iterator[str]:
     pattern = mention(repository.read(CHANGELOG))
     for page in pages.all_pages():
-        if page in (*EXEMPT_PAGES, FIGURES):
+        if page in EXEMPT_PAGES:
             continue
         heading = ""
         for number, line in enumerate(repository.read(page).splitlines(), start=1):
