@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt as _, future::join_all};
 use raftdeck_shared::{
     certificate::AUTHORITIES,
     client::{Channel, Client, ClientError, Credentials, jobs},
@@ -202,6 +202,7 @@ async fn claim_behind_idle_ones(queues: Vec<String>) {
         assert!(matches!(&answered[1].outcome, Some(Outcome::Claim(reply)) if reply.jobs.len() == 1), "{answered:?}");
         streams.push(answers);
     }
+    assert!(streams[0].message().now_or_never().is_none(), "the last claim was served only when idle ones had ended");
 }
 
 #[tokio::test(flavor = "multi_thread")]
