@@ -2,10 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_jobs::Op;
+use raftdeck_jobs::{Claim, Op};
 use raftdeck_replica::group::Refused;
 use raftdeck_shared::wire;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until, timeout_at},
+};
 use tonic::Status;
 
 use super::{group::Group, operations};
@@ -17,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 impl Group {
     /// Returns false if the wait of the claim has ended.
     pub(super) async fn until_claimable(
-        &self,
+        self: &Arc<Self>,
         request: wire::AwaitJobsRequest,
         caller: &Caller,
     ) -> Result<bool, Status> {
@@ -34,11 +37,7 @@ impl Group {
                 let refused = if now.leads { Refused::NoMajority } else { Refused::NotLeader { leader: now.leader } };
                 return Err(self.status(&refused.into()));
             }
-            let query = async {
-                let _turn = self.looks.acquire().await;
-                self.handle().query(move |replica, _| replica.machine().service().jobs.claimable(&claim)).await
-            };
-            if now.applied > after_index && query.await.map_err(|_| stopping())? {
+            if now.applied > after_index && self.is_claimable(claim).await? {
                 return Ok(true);
             }
             match timeout_at(end, replica_state.changed()).await {
@@ -47,5 +46,17 @@ impl Group {
                 _ => return Ok(false),
             }
         }
+    }
+
+    /// The calls of a client that has stopped reading are not polled, and would keep their turns from all others. So each look has
+    /// its own task, which ends if the call is dropped.
+    async fn is_claimable(self: &Arc<Self>, claim: Arc<Claim>) -> Result<bool, Status> {
+        let group = Arc::clone(self);
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let _turn = group.looks.acquire().await;
+            group.read_jobs(move |jobs, _| jobs.claimable(&claim)).await
+        });
+        task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(stopping()))
     }
 }
