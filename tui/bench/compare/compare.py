@@ -46,7 +46,7 @@ def parse() -> argparse.Namespace:
     add("--soak-minutes", type=float, default=20, help="set the length of the soak (default: 20)")
     add("--print", action="store_true", help="print the tables, and leave the page as it is")
     add("--before", type=Path, metavar="FOLDER", help="also measure these programs of Raftdeck, in print only")
-    add("--peers", nargs="*", choices=PEERS, default=PEERS, help="start only these other systems; implies --print")
+    add("--peers", nargs="*", choices=PEERS, default=PEERS, help="start only these systems; a subset implies --print")
     add("--quick", action="store_true", help="try the script with one round and little data; implies --print")
     once = f"run one load on Raftdeck alone, and print the process ids for a profiler: {', '.join(loads.LOADS)}"
     add("--once", choices=loads.LOADS, metavar="LOAD", help=once)
