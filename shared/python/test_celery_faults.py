@@ -79,6 +79,17 @@ def test_a_revoke_cancels_the_job_and_a_cancel_revokes_the_task(node, applicatio
     assert node.client.wait(job_of(node.client, unsent).id, TIMEOUT).state == wire.JOB_STATE_CANCELLED
 
 
+@pytest.mark.parametrize("step", ["celery.worker.pidbox:Pidbox", "raftdeck.celery.housekeeping:Step"])
+def test_a_worker_that_is_asked_while_it_starts_lists_the_scheduled_tasks(application, step):
+    own = application(pause_after=step)
+    later = own.task("add", 1, 1, countdown=3600).delay()
+    own.start("--without-gossip", "--without-mingle")
+    until(own.runs)
+    scheduled = own.app.control.inspect(["w0@test"], timeout=TIMEOUT).scheduled()["w0@test"]
+    later.revoke()  # Both cases use one queue.
+    assert [task["request"]["id"] for task in scheduled] == [later.id]
+
+
 @pytest.mark.parametrize(("is_late", "crashes"), [(True, 2), (False, 1)])
 def test_a_task_that_kills_its_machine_fails_alone(node, application, is_late, crashes):
     own = application("max_attempts=2&lease=2", task_acks_late=is_late)

@@ -9,6 +9,7 @@ from celery import Celery, current_task, group
 from celery.exceptions import Reject
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
+from kombu.utils.imports import symbol_by_name
 
 app = Celery("shop")
 app.conf.update(
@@ -23,6 +24,26 @@ app.conf.update(
     ],
 )
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
+
+
+def pause_after(step):
+    """Stops the worker's start after a boot step, until it has received a command."""
+    start = step.start
+
+    def start_and_pause(self, worker):
+        start(self, worker)
+        received = worker.connection.transport.inbox.work
+        before = len(received)
+        with open(os.environ["RUNS"], "a") as runs:
+            runs.write("paused\n")
+        while len(received) == before:
+            time.sleep(0.05)
+
+    step.start = start_and_pause
+
+
+if boot_step := app.conf.get("pause_after"):
+    pause_after(symbol_by_name(boot_step))
 
 
 def record(name):
