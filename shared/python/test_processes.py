@@ -249,6 +249,19 @@ def test_the_command_replaces_a_process_whose_handler_does_not_stop(cluster, cli
         os.kill(pid, 0)
 
 
+def test_the_command_replaces_a_process_that_a_handler_ends_with_code_2(cluster, client, name, cleanup, tmp_path):
+    Path(tmp_path, "app.py").write_text(
+        "import os, raftdeck\n"
+        f"worker = raftdeck.Worker(raftdeck.Client({cluster.addresses()!r}), lease=2)\n"
+        f"worker.handler({name!r})(lambda job: os._exit(2) if job.attempt == 1 else 'survived')\n"
+    )
+    command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]
+    supervisor = cleanup.enter_context(subprocess.Popen(command, cwd=tmp_path))
+    cleanup.callback(supervisor.terminate)
+    wait_for_handler(client, name)
+    assert client.wait(client.submit(name).id, TIMEOUT).result == b"survived"
+
+
 def test_the_async_client_manages_jobs_schedules_and_limits_of_all_groups(cluster):
     async def manage():
         async with AsyncClient(cluster.addresses()) as client:

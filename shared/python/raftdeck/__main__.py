@@ -26,6 +26,9 @@ RESTART_AFTER = 1.0
 # The exit code for a mistake that another start does not mend.
 MISTAKE = 2
 
+# A process tells that to the supervisor with a rarer code: native code in a handler may also exit with 2.
+MISTAKE_OF_PROCESS = 78  # EX_CONFIG
+
 
 def load(path: str) -> Worker:
     module, _, name = path.partition(":")
@@ -58,7 +61,9 @@ def work(path: str, number: int) -> None:
         worker.run()
     except (ValueError, Error) as error:
         print(f"error: {error}", file=sys.stderr)
-        sys.exit(MISTAKE)
+        sys.exit(MISTAKE_OF_PROCESS)
+    except SystemExit as end:  # For example, the module has refused its arguments.
+        sys.exit(MISTAKE_OF_PROCESS if end.code == MISTAKE else end.code)
     if worker._jobs():  # An ordinary end would wait for the thread pools of their handlers.
         sys.stdout.flush()
         os._exit(0)
@@ -89,7 +94,7 @@ def supervise(path: str, count: int) -> int:
         while not stops:
             time.sleep(LOOK_EVERY)
             for place, process in enumerate(processes):
-                if process.poll() == MISTAKE and not stops:
+                if process.poll() == MISTAKE_OF_PROCESS and not stops:
                     stops.append(MISTAKE)
                 elif process.returncode is not None and not stops:
                     logger.warning("process %d has ended with %d; it is started again", place + 1, process.returncode)
