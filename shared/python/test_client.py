@@ -173,6 +173,12 @@ def test_a_handler_learns_the_time_of_its_schedule(client, name, start):
         client.schedule("absent")
 
 
+def test_a_bulk_submit_warns_that_its_jobs_share_a_unique_key(client, name, caplog):
+    submitted = client.submit_bulk("echo", ["a", "b"], queue=name, unique=name)
+    assert len({job.id for job in submitted}) == 1
+    assert "2 jobs share one unique key" in caplog.text
+
+
 def test_jobs_are_submitted_in_bulk_changed_and_deleted(client, name):
     queue = name
     client.pause(queue)

@@ -1,5 +1,6 @@
 """The client: a method for each thing that can be done to jobs, queues, workers, schedules and locks."""
 
+import logging
 import math
 import threading
 import time
@@ -24,6 +25,8 @@ from .options import JobOptions, new_job
 from .steps import Steps, blocking, sleep, time_left
 from .values import Value, duration_ms, job_state, time_ms
 from .values import to_bytes as to_bytes
+
+_logger = logging.getLogger("raftdeck")
 
 PAGE_MAX = 1000  # jobs
 
@@ -68,6 +71,8 @@ class Client(Caller):
         jobs = [new_job(handler, payload, fields) for payload in payloads]
         if not jobs:
             return []
+        if len(jobs) > 1 and (jobs[0].unique.key or jobs[0].idempotency_key):
+            _logger.warning("%d jobs share one unique key or idempotency key, so at most one is created", len(jobs))
         reply = yield self._ask(wire.SubmitBulkRequest(jobs=jobs))
         return list(reply.jobs)
 
