@@ -14,7 +14,7 @@ use raftdeck_control::{
     signals::Signals,
     text::{Table, count, ms},
 };
-use raftdeck_scenario::statement::{Line, Scenario, Statement};
+use raftdeck_scenario::statement::{Line, NodeAction, Scenario, Statement};
 use raftdeck_shared::{cluster::Timing, ids::NodeId};
 use serde_json::json;
 
@@ -78,6 +78,10 @@ async fn run(cluster_args: &ClusterArgs, args: &Run, out: &Out) -> Result<(), Fa
     let target = &Target::find_named(cluster_args)?;
     fits(&scenario, &View::gather(target).await.reached()?).map_err(|why| format!("{name}: {why}"))?;
     if !waits_for_leader(&scenario) {
+        if destroys_data(&scenario) && library::scenarios().any(|(_, built_in)| built_in == text) {
+            let why = "it is written for the simulator, and would destroy the data of real nodes";
+            return Err(format!("{name}: {why}; run `raftdeck sim {name}`").into());
+        }
         out.note("this scenario does not begin with `lead` or `until`: it may rely on a new, simulated cluster")?;
     }
     let start = Instant::now();
@@ -96,6 +100,12 @@ async fn run(cluster_args: &ClusterArgs, args: &Run, out: &Out) -> Result<(), Fa
     let took_ms = ms(start.elapsed());
     out.print(&json!({ "scenario": name, "ok": true, "expectations": held, "took_ms": took_ms }), || {
         format!("{name}: {} held ({:.1} s)", count(held, "expectation"), start.elapsed().as_secs_f64())
+    })
+}
+
+fn destroys_data(scenario: &Scenario) -> bool {
+    scenario.lines.iter().any(|line| {
+        matches!(line.command, Some(Statement::Do(NodeAction::Wipe | NodeAction::Lose | NodeAction::Flip, _)))
     })
 }
 

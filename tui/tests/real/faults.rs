@@ -10,7 +10,7 @@ use raftdeck_shared::{
     wire::{self, FaultEnd, JobState, LinkState, NewJob, Role},
 };
 use raftdeck_test_support::{
-    cluster::{CallOutput, Cluster},
+    cluster::{CallOutput, Cluster, kill_9},
     wait::{wait_for, wanted},
 };
 use serde_json::Value;
@@ -239,4 +239,24 @@ fn the_scenarios_that_are_listed_for_real_nodes_hold_on_them() {
     for scenario in real {
         assert_eq!(cluster.call(&["scenario", scenario["name"].as_str().unwrap(), "--json"]).json()["ok"], true);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scenario_damages_no_files_while_faults_are_off() {
+    let cluster = Cluster::with_options("--nodes 3");
+    kill_9([cluster.status(2).await.unwrap().pid]);
+    let file = cluster.path("damage.scn");
+    for statement in ["flip n1", "flip n3", "wipe n1", "wipe n3", "lose n3"] {
+        fs::write(&file, format!("cluster 3\n{statement}\n")).unwrap();
+        let output = cluster.call(&["scenario", file.to_str().unwrap()]);
+        assert!(output.code == 1 && output.err.contains("fault injection is off"), "{statement}: {output:?}");
+        assert!(cluster.data(2).join("log.db").exists(), "{statement}");
+    }
+}
+
+#[test]
+fn a_built_in_scenario_for_the_simulator_wipes_no_real_node() {
+    let cluster = Cluster::start(3, "");
+    let output = cluster.call(&["scenario", "empty_nodes_start_no_second_cluster"]);
+    assert!(output.code == 1 && output.err.contains("run `raftdeck sim "), "{output:?}");
 }

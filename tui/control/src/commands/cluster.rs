@@ -39,6 +39,9 @@ pub struct Node {
     pub takes_faults: Option<bool>,
 }
 
+pub(crate) const FAULTS_OFF: &str =
+    "fault injection is off; set enable_faults = true in cluster.toml and restart the nodes";
+
 impl Node {
     pub fn check_reachable(&self) -> Result<(), String> {
         self.takes_faults.map(drop).ok_or_else(|| format!("{} is not reachable at {}", self.name, self.api))
@@ -47,10 +50,7 @@ impl Node {
     pub fn check_faults(&self) -> Result<(), String> {
         self.check_reachable()?;
         match self.takes_faults {
-            Some(false) => Err(format!(
-                "{}: fault injection is off; set enable_faults = true in cluster.toml and restart the nodes",
-                self.name
-            )),
+            Some(false) => Err(format!("{}: {FAULTS_OFF}", self.name)),
             _ => Ok(()),
         }
     }

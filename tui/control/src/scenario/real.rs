@@ -108,6 +108,20 @@ impl Real {
         Folder::open(&folder.dir).map_err(Stop::Unexpected)
     }
 
+    /// The folder, if faults are enabled for these nodes. A node cannot refuse what is done to its files, so it is checked here.
+    fn folder_to_damage(&self, what: &str, nodes: &[NodeId]) -> Result<Folder, Stop> {
+        let folder = self.folder(what)?;
+        let view = self.view();
+        let is_enabled_in_cluster = folder.file.enable_faults || view.statuses().any(|status| status.faults_enabled);
+        for node in nodes {
+            let status = view.statuses().find(|status| status.node == node.0);
+            if !status.map_or(is_enabled_in_cluster, |status| status.faults_enabled) {
+                return Err(unexpected(format!("{node}: {}", commands::cluster::FAULTS_OFF)));
+            }
+        }
+        Ok(folder)
+    }
+
     fn row(&self, node: NodeId) -> Result<Row, Stop> {
         let row = self.view().rows.into_iter().find(|row| row.id() == Some(node.0));
         row.ok_or_else(|| unexpected(format!("there is no {node}")))
@@ -223,15 +237,15 @@ impl Real {
             NodeAction::Crash => self.kill(nodes),
             NodeAction::Start => self.start(nodes),
             NodeAction::Wipe | NodeAction::Lose => {
+                let folder = self.folder_to_damage("wipe", nodes)?;
                 self.kill(nodes)?;
-                let folder = self.folder("wipe")?;
                 nodes.iter().try_for_each(|node| {
                     let entry = folder.node(&node.to_string()).map_err(Stop::Unexpected)?;
                     folder.wipe(entry, action == NodeAction::Lose).map_err(Stop::Unexpected)
                 })
             }
             NodeAction::Flip => {
-                let folder = self.folder("flip")?;
+                let folder = self.folder_to_damage("flip", nodes)?;
                 nodes.iter().try_for_each(|node| {
                     let data = folder.home(folder.node(&node.to_string()).map_err(Stop::Unexpected)?);
                     flip_jobs(&data, usize::MAX).map(drop).map_err(|error| unexpected(format!("{node}: {error}")))
