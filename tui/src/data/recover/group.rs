@@ -257,6 +257,10 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
             format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
             "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
         ];
+        if source == RecoverySource::Empty && !is_done {
+            let command = format!("raftdeck recover NODE --set-aside --group {group}");
+            lines.push(format!("  if a node still has *.damaged files of this group, `{command}` keeps their data"));
+        }
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }

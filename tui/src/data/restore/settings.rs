@@ -136,6 +136,10 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
     if let Some(mb) = old.memory.budget_mb.filter(|_| new.memory.budget_mb.is_none()) {
         lines.push(format!("dropped: the memory budget of {mb} MB, which was for the old machines"));
     }
+    let kept = machine_settings(new);
+    for setting in machine_settings(old).difference(&kept) {
+        lines.push(format!("dropped: the setting {setting}; add it to the new cluster file if you still need it"));
+    }
     for extra in [ports::ETCD, ports::HTTP] {
         let serves = |file: &ClusterFile| file.nodes.iter().find_map(extra.of).is_some();
         if serves(old) && !serves(new) {
@@ -143,6 +147,18 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
         }
     }
     lines
+}
+
+/// The names of the settings in a file that depend on its machines or their clients, and are never taken over.
+fn machine_settings(file: &ClusterFile) -> BTreeSet<&'static str> {
+    let tls = file.tls.as_ref();
+    let settings = [
+        ("cpu.threads", file.cpu.threads.is_some()),
+        ("http_hosts", !file.http_hosts.is_empty()),
+        ("tls.etcd_allow_1_2", tls.is_some_and(|tls| tls.etcd_allow_1_2)),
+        ("tls.etcd_authorities", tls.is_some_and(|tls| tls.etcd_authorities.is_some())),
+    ];
+    settings.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
 }
 
 fn labels(file: &ClusterFile) -> BTreeSet<&String> {
@@ -184,6 +200,16 @@ mod tests {
         let old = file("[jobs]\nkeep_finished_per = 'group'");
         assert_eq!(losses(&old, &file("")), [Loss::RetentionScope]);
         assert_eq!(losses(&file(""), &old), []);
+    }
+
+    #[test]
+    fn settings_that_clients_depend_on_are_named_when_they_are_dropped() {
+        let old = file("http_hosts = ['jobs.example']\n[tls]\ncertificates = 'certs'\netcd_authorities = 'etcd.crt'");
+        let mut new = file("");
+        take_over(&old, &mut new, true);
+        let text = describe(Some(&old), &new, true).join("\n");
+        assert!(text.contains("the setting http_hosts") && text.contains("the setting tls.etcd_authorities"), "{text}");
+        assert!(!describe(Some(&old), &old, true).join("\n").contains("dropped"));
     }
 
     #[test]
