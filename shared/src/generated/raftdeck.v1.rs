@@ -7855,7 +7855,7 @@ pub struct QueueStatus {
 pub struct HandlerFigures {
     #[prost(string, tag = "1")]
     pub handler: ::prost::alloc::string::String,
-    /// unix time since when it was measured: one to two minutes ago
+    /// unix time since when it was measured: at most two minutes ago
     #[prost(uint64, tag = "2")]
     pub since_ms: u64,
     #[prost(uint64, tag = "3")]

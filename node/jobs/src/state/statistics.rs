@@ -17,6 +17,9 @@ use crate::job::{FinishedJobs, Job};
 /// The statistics are of the present minute and the one before.
 const MINUTE_MS: u64 = 60_000;
 
+/// The shortest time that the statistics cover, so that the first job does not give a huge rate.
+const SPAN_MIN_MS: u64 = 1_000;
+
 /// Most pairs of a queue and a handler that are measured at a time.
 const FLOWS_MAX: usize = 1_000;
 
@@ -27,7 +30,7 @@ type Durations = Histogram<2, 112>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HandlerStatistics {
     pub handler: Name,
-    /// Since when, in log time: the beginning of a minute.
+    /// Since when, in log time: the beginning of the last minute, or when this replica began to measure if that is later.
     pub since_ms: u64,
     pub completed: u64,
     /// Attempts that failed, timed out or lost their lease.
@@ -49,6 +52,8 @@ pub(crate) struct Statistics {
     count: usize,
     /// The minute in which flows that ended were last removed.
     swept: u64,
+    /// When the first job was measured.
+    begun_ms: Option<u64>,
     pub(super) overall: Overall,
 }
 
@@ -100,7 +105,7 @@ impl Flow {
 
 impl Footprint for Statistics {
     fn heap_bytes(&self) -> u64 {
-        let Self { flows, count, swept: _, overall } = self;
+        let Self { flows, count, swept: _, begun_ms: _, overall } = self;
         let trees = tree_bytes::<(Name, BTreeMap<Name, Box<Flow>>)>(flows.len())
             + flows.len() as u64 * tree_bytes::<(Name, Box<Flow>)>(count / flows.len().max(1));
         trees + (count * size_of::<Flow>()) as u64 + overall.heap_bytes()
@@ -158,6 +163,7 @@ impl Statistics {
     fn flow(&mut self, job: &Job, at: At) -> Option<(&mut Flow, &mut Overall)> {
         let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
         if !is_known {
+            self.begun_ms.get_or_insert(at.now_ms);
             self.make_room(at.now_ms);
             if self.count >= FLOWS_MAX {
                 return None;
@@ -212,6 +218,7 @@ impl Jobs {
     pub fn statistics(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerStatistics> {
         let mut found: BTreeMap<&str, HandlerStatistics> = BTreeMap::new();
         let now_minute = now_ms / MINUTE_MS;
+        let begun_ms = self.statistics.begun_ms.unwrap_or(0).min(now_ms.saturating_sub(SPAN_MIN_MS));
         let flows = self.statistics.flows.get(queue).into_iter().flatten();
         for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
             let empty = Minute::default();
@@ -219,7 +226,7 @@ impl Jobs {
                 if flow.minute >= now_minute { [&flow.before, &flow.present] } else { [&flow.present, &empty] };
             let statistics = HandlerStatistics {
                 handler: handler.clone(),
-                since_ms: now_minute.saturating_sub(1) * MINUTE_MS,
+                since_ms: begun_ms.max(now_minute.saturating_sub(1) * MINUTE_MS),
                 completed: minutes.iter().map(|minute| minute.completed).sum(),
                 failed: minutes.iter().map(|minute| minute.failed).sum(),
                 ever: flow.ever(),
@@ -261,7 +268,7 @@ mod tests {
         log.apply(Op::Release(Release { leases: vec![released] }));
         let expected = HandlerStatistics {
             handler: "h".into(),
-            since_ms: 9 * MINUTE_MS,
+            since_ms: log.machine.now_ms() - SPAN_MIN_MS,
             completed: 3,
             failed: 1,
             ever: [3, 1],
@@ -273,5 +280,16 @@ mod tests {
         assert_eq!(log.jobs().statistics("other", log.machine.now_ms(), 9), []);
         let later = |minutes: u64| log.jobs().statistics("default", (10 + minutes) * MINUTE_MS, 9).remove(0);
         assert_eq!((later(1).completed, later(2).completed), (3, 0));
+    }
+
+    #[test]
+    fn a_rate_covers_no_time_before_the_first_measurement() {
+        let mut log = TestLog::new();
+        log.stamp_ms = 10 * MINUTE_MS + 30_000;
+        log.running(job());
+        let begun_ms = log.machine.now_ms();
+        assert_eq!(log.jobs().statistics("default", begun_ms + 10_000, 9)[0].since_ms, begun_ms);
+        log.wait(2 * MINUTE_MS).running(job());
+        assert_eq!(log.jobs().statistics("default", log.machine.now_ms(), 9)[0].since_ms, 11 * MINUTE_MS);
     }
 }
