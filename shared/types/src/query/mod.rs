@@ -204,7 +204,10 @@ impl Query {
     }
 
     fn with(mut self, test: Test) -> Query {
-        self.terms.push(Term { is_negated: false, test });
+        let term = Term { is_negated: false, test };
+        if !self.terms.contains(&term) {
+            self.terms.push(term);
+        }
         self
     }
 }

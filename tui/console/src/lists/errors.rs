@@ -92,7 +92,8 @@ mod tests {
     fn the_actions_of_a_group_stay_within_the_filter() {
         let state = JobState::Discarded.number().into();
         let group = JobGroup { state, handler: "send".into(), pattern: "HTTP 503".into(), ..JobGroup::default() };
-        let row = row(&group, &"queue:mail".parse().unwrap()).unwrap();
+        let row = row(&group, &"queue:mail handler:send".parse().unwrap()).unwrap();
+        assert_eq!(row.given("query").unwrap().matches("handler:").count(), 1);
         assert_eq!(row.given("query").unwrap().parse::<Query>().unwrap().queues(), ["mail"]);
     }
 }

@@ -37,6 +37,9 @@ const BEFORE: u64 = 2;
 /// The ruler names every fourth index, and those beside a fold.
 const RULER: u64 = 4;
 
+/// From this width on, the long legend fits beside the longest title.
+const LONG_LEGEND_WIDTH: usize = 112;
+
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     if canvas.height() < 3 {
         return;
@@ -45,7 +48,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let last = world.last_index();
     let (tone, state) = match model.log_held {
         Some(held) => (Tone::You, format!("up to {held}, newest {last} (G)")),
-        None if canvas.width() < 100 => (Tone::Dim, "[7] committed (7) stored !6! conflict".into()),
+        None if canvas.width() < LONG_LEGEND_WIDTH => (Tone::Dim, "[7] committed (7) stored !6! conflict".into()),
         None => {
             let legend = "colour = term  [7] committed  (7) stored only  !6! conflicts with the leader";
             (Tone::Dim, format!("{legend}  {} missing", skin.glyphs.missing))
