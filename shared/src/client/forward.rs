@@ -86,9 +86,9 @@ impl Client {
         };
         let deadline = Deadline::after(within).with_grace(grace);
         match self.requester.attempt(deadline, within + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
-            // The leader may run a release whose stream takes no reads.
+            // The leader may run a release whose stream takes no reads. If it is far away, its refusal has used up the deadline.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => {
-                Box::pin(self.forward(method, message, deadline.left(), grace)).await
+                Box::pin(self.forward(method, message, within, grace)).await
             }
             reply => decode_reply(reply?),
         }
