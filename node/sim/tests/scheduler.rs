@@ -23,6 +23,7 @@ struct Host {
     opened: Opened,
     state_task: Option<StateTask>,
     file_task: Option<FileTask>,
+    now_ms: u64,
     last_ticket: u64,
     gone: Option<Ticket>,
     responses: BTreeMap<Ticket, Response>,
@@ -54,6 +55,7 @@ impl Host {
             opened,
             state_task: None,
             file_task: None,
+            now_ms: 0,
             last_ticket: 0,
             gone: None,
             responses: BTreeMap::new(),
@@ -67,12 +69,12 @@ impl Host {
     }
 
     fn run(&mut self) {
-        let output = self.scheduler.run(0, |ticket| Some(ticket) == self.gone);
+        let output = self.scheduler.run(self.now_ms, |ticket| Some(ticket) == self.gone);
         self.responses.extend(output.responses);
         for task in output.tasks {
             match task {
                 Task::Log(LogTask::Append(writes)) => {
-                    self.scheduler.finished(0, Done::Log(LogDone::Appended(writes.last().unwrap().seq)));
+                    self.scheduler.finished(self.now_ms, Done::Log(LogDone::Appended(writes.last().unwrap().seq)));
                 }
                 Task::Log(LogTask::Delete) => panic!("the replica is deleted"),
                 Task::State(task) => self.state_task = Some(task),
@@ -95,7 +97,7 @@ impl Host {
     }
 
     fn finished(&mut self, done: Done) {
-        self.scheduler.finished(0, done);
+        self.scheduler.finished(self.now_ms, done);
         self.run();
     }
 
@@ -205,4 +207,29 @@ fn a_growing_backlog_is_written_in_small_transactions() {
 fn jobs_in_flight_are_not_all_written_twice() {
     let writes = jobs_of_writes(4_000, 300);
     assert!((3_000..7_000).contains(&writes.iter().sum::<usize>()), "{writes:?}");
+}
+
+/// Counts the writes of the state in 5 s, at a load so low that only the interval makes them due.
+fn writes_at_low_load(in_flight: u64) -> usize {
+    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut writes = 0;
+    for id in 1..=500 {
+        host.submit(10);
+        if id > in_flight {
+            host.ask(Proposal::of(Op::Cancel(Cancel { job: JobId(id - in_flight) })).into());
+        }
+        host.now_ms += 10;
+        host.scheduler.tick(1, false, host.now_ms, DISK);
+        host.run();
+        writes += usize::from(matches!(host.state_task, Some(StateTask::Write { changes: Some(_), .. })));
+        host.end_state_tasks();
+    }
+    writes
+}
+
+#[test]
+fn many_jobs_in_flight_lengthen_the_interval_between_writes() {
+    let few = writes_at_low_load(2);
+    let many = writes_at_low_load(30);
+    assert!(few >= 18 && (5..=8).contains(&many), "{few} writes with few jobs in flight, {many} with many");
 }

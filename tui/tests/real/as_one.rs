@@ -14,7 +14,8 @@ use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, kill_9},
     wait::{wait_for, wanted},
 };
-use tonic::Code;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, transport::Endpoint};
 
 use super::{
     WITHIN,
@@ -203,6 +204,34 @@ async fn claim_behind_idle_ones(queues: Vec<String>) {
         streams.push(answers);
     }
     assert!(streams[0].message().now_or_never().is_none(), "the last claim was served only when idle ones had ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
+    let cluster = start(1, 1);
+    ready(&cluster).await;
+    let claim = wire::ClaimRequest { queues: vec![queue(2), queue(3)], ..claim(50_000, None) };
+    let idle = call::Request::Claim(wire::ClaimRequest { handlers: vec!["idle".into()], ..claim.clone() });
+    let submit = |delay_ms| wire::SubmitRequest { job: Some(NewJob { delay_ms, ..job("own", 2) }), session: None };
+
+    // With so small a window, a few unread answers stop the node's side of the stream.
+    let endpoint = Endpoint::from_shared(format!("http://{}", cluster.file.nodes[0].api)).unwrap();
+    let mut stalled = JobsClient::new(endpoint.initial_stream_window_size(64).connect().await.unwrap());
+    let frame = |numbers: std::ops::Range<u64>, request: call::Request| {
+        let calls = numbers.map(|number| wire::Call { number, group: 0, request: Some(request.clone()) });
+        wire::CallFrame { calls: calls.collect(), ..Default::default() }
+    };
+    let (frames, sent) = tokio::sync::mpsc::channel(100);
+    frames.send(frame(1..300, idle)).await.unwrap();
+    let _unread = stalled.calls(ReceiverStream::new(sent)).await.unwrap();
+
+    // Each submit makes all idle claims look for a job, so the stream stops while some of them have their turn.
+    let mut other = cluster.jobs("n1");
+    for number in 300..320 {
+        frames.send(frame(number..number + 1, call::Request::Submit(submit(3_600_000)))).await.unwrap();
+        other.submit(submit(100)).await.unwrap();
+        assert_eq!(other.claim(claim.clone()).await.unwrap().into_inner().jobs.len(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
