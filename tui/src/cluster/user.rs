@@ -34,7 +34,7 @@ pub struct Set {
     /// Limit the user to these queues [default: all]
     #[arg(long, value_name = "QUEUE,..", value_delimiter = ',')]
     queue: Vec<String>,
-    /// Limit the user to the keys with these prefixes [default: all keys, or none with --queue]
+    /// Limit the user to the keys with these prefixes [default: all keys; with --queue, only Celery's keys of those queues]
     #[arg(long, value_name = "PREFIX,..", value_delimiter = ',')]
     key_prefix: Vec<String>,
     #[arg(skip)]

@@ -75,7 +75,7 @@ impl Replacement {
                 if cx.settings.group == GroupId::FIRST {
                     plan.steps.push_back(Task::State(StateTask::Exit(StorageError::Diverged(index))));
                 } else {
-                    warn!("the state as of entry {index} differs from that of a majority; this replica is refilled");
+                    warn!("the state as of entry {index} differs from that of a majority; this replica will resync");
                 }
             }
             Reason::Rebuild(error) => {
@@ -83,7 +83,7 @@ impl Replacement {
                 plan.steps.extend([move_aside(u64::MAX), Task::State(StateTask::Exit(error))]);
             }
             Reason::Corrupt => {
-                warn!("the corrupt state database is given up, and the leader refills this replica");
+                warn!("the corrupt state database is given up, and this replica will resync from the leader");
                 plan.steps.extend([delete_log, move_aside(cx.spare_disk_bytes()), clear]);
             }
             Reason::NoRoom => {

@@ -122,7 +122,7 @@ impl Grants {
         if !raft.membership().majority_of(|node| !is_lost(node) && has_history(node)) {
             return debug!("{follower} must keep its replica: there is no healthy majority without it");
         }
-        info!("{follower} may give up its replica, to be refilled");
+        info!("{follower} may give up its replica and resync");
         self.granted_ms.insert(follower, cx.now_ms);
         cx.send(follower, &Message::ResyncGranted { asked_ms });
     }

@@ -35,7 +35,7 @@ pub enum StorageError {
     Format { file: &'static str, found: i64, newest: i64 },
     /// The log and the state are not those of the other nodes. The next start begins without them.
     #[error(
-        "the state as of entry {0} differs from that of a majority; it is set aside, and the next start refills this node"
+        "the state as of entry {0} differs from that of a majority; it is set aside, and this node resyncs at its next start"
     )]
     Diverged(Index),
     #[error("{0} is in use by another process")]
