@@ -205,7 +205,7 @@ impl Worker {
         self.run_until(shutdown, std::future::pending::<()>()).await
     }
 
-    /// As [`Worker::run`]. When `hurry` is ready after the shutdown, the running jobs are given back at once.
+    /// As [`Worker::run`]. When `hurry` is ready after the shutdown, the running jobs are stopped at once, and given back.
     ///
     /// # Errors
     /// As [`Worker::run`].
@@ -228,27 +228,34 @@ impl Worker {
         }
         let work = async {
             let (stop, stopping) = watch::channel(false);
-            let mut claims = FuturesUnordered::new();
-            for ((client, leases), jobs) in leases.iter().zip(&mut jobs) {
-                claims.push(self.claim_until_stop(client, (&slots, leases, jobs), &stopping));
+            let claims = Vec::from_iter(groups.iter().map(|_| Claims::new(stopping.clone())));
+            let mut served = FuturesUnordered::new();
+            for (((client, leases), jobs), claims) in leases.iter().zip(&mut jobs).zip(&claims) {
+                served.push(self.serve_group(client, (&slots, leases, jobs), claims));
             }
             let registered = tokio::select! {
                 biased;
                 // They end only after the stop.
-                Some(()) = claims.next() => Ok(()),
+                Some(()) = served.next() => Ok(()),
                 registered = self.stay_registered(count, shutdown) => registered,
             };
             stop.send_replace(true);
-            let stopped_at = Instant::now();
-            let _ = join(timeout(self.settle_at_stop_max, claims.count()), self.register_as_stopping()).await;
-            let has_drained = tokio::select! {
-                has_drained = finish(&mut jobs, self.options.drain.saturating_sub(stopped_at.elapsed())) => has_drained,
-                () = hurry.map(drop) => false,
-            };
-            if !has_drained {
+            let deadline = async {
+                let _ = timeout(self.options.drain, hurry).await;
                 leases.iter().for_each(|(_, leases)| leases.stop_all(Stop::Shutdown));
-            }
-            if !finish(&mut jobs, GRACE + self.settle_at_stop_max).await {
+                // A job is given back once its program and the last claim have ended.
+                sleep(GRACE).await;
+                for claims in &claims {
+                    claims.wait_for_the_last().await;
+                }
+                sleep(self.settle_at_stop_max).await;
+            };
+            let has_finished = tokio::select! {
+                biased;
+                _ = join(served.count(), self.register_as_stopping()) => true,
+                () = deadline => false,
+            };
+            if !has_finished {
                 let left: usize = jobs.iter().map(JoinSet::len).sum();
                 warn!(jobs = left, "jobs not returned: they wait until their leases end");
                 for jobs in &mut jobs {
@@ -325,14 +332,35 @@ impl Worker {
         client.call(request, if stopping { LAST_REGISTRATION_WITHIN } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
 
+    /// Claims jobs of one group until the stop, and then waits for them to end.
+    async fn serve_group(
+        &self,
+        client: &Client,
+        (slots, leases, jobs): (&Slots, &Arc<Leases>, &mut JoinSet<()>),
+        claims: &Claims,
+    ) {
+        let last_claim_times_out = async {
+            unless(&claims.stopping, std::future::pending::<()>()).await;
+            sleep(self.settle_at_stop_max).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.claim_until_stop(client, (slots, leases, jobs), claims) => {}
+            () = last_claim_times_out => {}
+        }
+        claims.have_ended.send_replace(true);
+        while jobs.join_next().await.is_some() {}
+    }
+
     /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each. The jobs of a claim that
     /// was in flight at the stop are given back.
     async fn claim_until_stop(
         &self,
         client: &Client,
         (slots, leases, jobs): (&Slots, &Arc<Leases>, &mut JoinSet<()>),
-        stopping: &watch::Receiver<bool>,
+        claims: &Claims,
     ) {
+        let stopping = &claims.stopping;
         let mut backoff = Backoff::new("claiming jobs");
         // The index at which the group had no more jobs; `None` while it may have some.
         let mut empty_at = Some(0);
@@ -378,7 +406,7 @@ impl Worker {
                         let stop = (is_withdrawn || *stopping.borrow()).then_some(Stop::Shutdown);
                         // There is a slot for each job, unless the cluster sent more than were claimed; those return when their leases end.
                         if let Some(slot) = slots.assign(&mut free, &job) {
-                            jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot));
+                            jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot, claims.clone()));
                         }
                     }
                 }
@@ -423,6 +451,7 @@ impl Worker {
         (lease, renewal): (Lease, Renewal),
         job: wire::ClaimedJob,
         slot: Slot,
+        claims: Claims,
     ) -> impl Future<Output = ()> + use<> {
         debug!(job = job.id, attempt = job.attempt, handler = job.handler, "starting");
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
@@ -452,12 +481,35 @@ impl Worker {
             };
             let end = async {
                 job.report().await;
+                if matches!(outcome, Err(JobError::Stopped(Stop::Shutdown))) {
+                    claims.wait_for_the_last().await;
+                }
                 // Without renewals, a cluster that does not answer cannot keep the slot busy forever.
                 drop(renewal);
                 settle(&client, &job, outcome, job.lease().deadline()).await;
                 drop(suspect);
             };
             slot.free_after(end).await;
+        }
+    }
+}
+
+/// How far the claims of one group are in a shutdown.
+#[derive(Clone)]
+struct Claims {
+    stopping: watch::Receiver<bool>,
+    have_ended: watch::Sender<bool>,
+}
+
+impl Claims {
+    fn new(stopping: watch::Receiver<bool>) -> Claims {
+        Claims { stopping, have_ended: watch::Sender::new(false) }
+    }
+
+    /// If the worker stops, waits for its last claim. That claim could lease a job again that is given back earlier.
+    async fn wait_for_the_last(&self) {
+        if *self.stopping.borrow() {
+            drop(self.have_ended.subscribe().wait_for(|have_ended| *have_ended).await);
         }
     }
 }
@@ -492,16 +544,6 @@ async fn unless<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = 
         _ = stopping.wait_for(|stop| *stop) => None,
         done = work => Some(done),
     }
-}
-
-/// Waits for all jobs. Returns false if the time is up before.
-async fn finish(jobs: &mut [JoinSet<()>], within: Duration) -> bool {
-    let all = async {
-        for jobs in jobs {
-            while jobs.join_next().await.is_some() {}
-        }
-    };
-    timeout(within, all).await.is_ok()
 }
 
 /// Whether the cluster would refuse the worker again.

@@ -66,6 +66,7 @@ struct Script {
     request: mpsc::UnboundedSender<Request>,
     jobs: Mutex<VecDeque<wire::ClaimedJob>>,
     given: Notify,
+    answers_claims: watch::Sender<bool>,
     renewing: Mutex<Renewing>,
     settling: Mutex<VecDeque<Settling>>,
 }
@@ -109,7 +110,9 @@ impl Script {
                 self.given.notified().await;
             }
         };
-        wire::ClaimReply { jobs: timeout(wait, some).await.unwrap_or_default(), ..Default::default() }
+        let jobs = timeout(wait, some).await.unwrap_or_default();
+        drop(self.answers_claims.subscribe().wait_for(|answers| *answers).await);
+        wire::ClaimReply { jobs, ..Default::default() }
     }
 
     async fn heartbeat(&self, request: wire::HeartbeatLeasesRequest) -> Result<wire::HeartbeatLeasesReply, Status> {
@@ -166,6 +169,7 @@ impl Fixture {
             request: sender,
             jobs: Mutex::default(),
             given: Notify::new(),
+            answers_claims: watch::Sender::new(true),
             renewing: Mutex::new(Renewing::Grant),
             settling: Mutex::default(),
         });
@@ -235,6 +239,11 @@ impl Fixture {
         let jobs = [self.job(one.0, one.1), self.job(two.0, two.1)];
         self.fake.jobs.lock().unwrap().extend(jobs);
         self.fake.given.notify_one();
+    }
+
+    /// While this is off, claims wait for their answers.
+    pub(super) fn answer_claims(&self, answers: bool) {
+        self.fake.answers_claims.send_replace(answers);
     }
 
     pub(super) fn renew_with(&self, renewing: Renewing) {

@@ -191,7 +191,7 @@ async fn a_process_that_left_the_group_does_not_delay_the_result() {
 #[tokio::test]
 async fn a_cancelled_job_is_stopped_and_reported_as_cancelled() {
     let mut processes = Watched::new();
-    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], settings(1, 600)).await;
+    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], settings(1, 2_000)).await;
     cluster.give("it", b"", |_| {});
     processes.started().await;
     cluster.renew_with(Renewing::Cancel);
@@ -203,7 +203,7 @@ async fn a_cancelled_job_is_stopped_and_reported_as_cancelled() {
 #[tokio::test]
 async fn a_job_whose_lease_was_lost_is_killed_and_not_settled() {
     let mut processes = Watched::new();
-    let mut cluster = Fixture::start([("it", family(STUBBORN_FAMILY, &processes))], settings(1, 600)).await;
+    let mut cluster = Fixture::start([("it", family(STUBBORN_FAMILY, &processes))], settings(1, 2_000)).await;
     cluster.give("it", b"", |_| {});
     cluster.claim().await;
     processes.started().await;
@@ -249,8 +249,8 @@ async fn a_job_whose_lease_has_ended_on_arrival_is_not_started() {
 
 #[tokio::test]
 async fn all_leases_are_renewed_together_until_their_jobs_end() {
-    let mut cluster = Fixture::start([], settings(2, 300)).await;
-    cluster.give_both(("sleep", b"1000"), ("sleep", b"1001"));
+    let mut cluster = Fixture::start([], settings(2, 1_200)).await;
+    cluster.give_both(("sleep", b"4000"), ("sleep", b"4001"));
     let mut together = 0;
     let mut results = Vec::new();
     while results.len() < 2 {
@@ -261,8 +261,8 @@ async fn all_leases_are_renewed_together_until_their_jobs_end() {
         }
     }
     results.sort();
-    assert_eq!(results, ["slept 1000 ms", "slept 1001 ms"]);
-    // There is one every 100 ms. More than three show that the jobs ran longer than their first lease.
+    assert_eq!(results, ["slept 4000 ms", "slept 4001 ms"]);
+    // There is one every 400 ms. More than three show that the jobs ran longer than their first lease.
     assert!((4..=11).contains(&together), "{together}");
 }
 
@@ -322,12 +322,14 @@ async fn a_report_beyond_the_limits_becomes_a_failure_that_is_not_retried() {
 
 #[tokio::test]
 async fn an_ack_is_repeated_only_until_the_lease_ends() {
-    let mut cluster = Fixture::start([], settings(1, 400)).await;
-    cluster.settle_with([Settling::Silence]);
-    cluster.give("echo", b"x", |_| {});
-    cluster.claim().await;
-    let request = cluster.until_claim().await;
-    assert_eq!(request.iter().filter(|request| request.is_settlement()).count(), 1);
+    let mut cluster = Fixture::start([], settings(1, 1_500)).await;
+    cluster.settle_with([Settling::Silence; 2]);
+    // The first job frees its slot at once. The second keeps it until the executor gives up.
+    for payload in ["first", "second"] {
+        cluster.give("echo", payload.as_bytes(), |_| {});
+        assert_eq!(result(cluster.settled().await), payload);
+    }
+    assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
 #[tokio::test]
@@ -352,18 +354,49 @@ async fn a_stopping_node_ends_its_programs_and_returns_their_jobs() {
 }
 
 #[tokio::test]
-async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
+async fn a_stopping_node_returns_a_job_only_when_its_own_claim_cannot_get_it() {
     let mut cluster = Fixture::start([], settings(2, 10_000)).await;
+    let job = cluster.give("sleep", b"60000", |_| {});
+    while cluster.claim().await.max_jobs != 1 {}
+    cluster.answer_claims(false);
+    cluster.stop();
+    let early = time::timeout(Duration::from_millis(200), cluster.settled()).await;
+    assert!(early.is_err(), "{early:?}");
+    cluster.answer_claims(true);
+    assert!(matches!(cluster.settled().await, Request::Release(lease) if lease.job == job.id));
+    cluster.stopped().await;
+}
+
+#[tokio::test]
+async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
+    let mut cluster = Fixture::start([], settings(1, 10_000)).await;
     cluster.settle_with([Settling::Silence; 10]);
-    // One job is being acknowledged, and one is running.
-    cluster.give_both(("echo", b""), ("sleep", b"60000"));
+    // One job is being acknowledged. Another has the only slot, so that no claim is in flight.
+    cluster.give("echo", b"", |_| {});
     cluster.settled().await;
+    cluster.give("sleep", b"60000", |_| {});
+    wait_for("a running job", WITHIN, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
     // The clock then counts the timeouts of the executor, and not the speed of the machine.
     time::pause();
     let start = Instant::now();
     cluster.stop();
     cluster.stopped().await;
     assert!(start.elapsed() < Duration::from_millis(3_500), "{:?}", start.elapsed());
+}
+
+#[tokio::test]
+async fn a_claim_without_an_answer_leaves_the_whole_time_for_returning_jobs() {
+    let mut cluster = Fixture::start([], settings(2, 10_000)).await;
+    cluster.settle_with([Settling::Silence; 10]);
+    cluster.give("sleep", b"60000", |_| {});
+    while cluster.claim().await.max_jobs != 1 {}
+    cluster.answer_claims(false);
+    time::pause();
+    let start = Instant::now();
+    cluster.stop();
+    cluster.stopped().await;
+    // Two seconds for the claim, during which the job ends, and two for its release.
+    assert_eq!(start.elapsed().as_secs(), 4);
 }
 
 #[tokio::test]
