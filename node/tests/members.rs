@@ -37,7 +37,8 @@ impl Node {
         let cluster = ClusterFile {
             cluster_id: "test".into(),
             enable_faults: true,
-            timing: Timing { election_min_ms: 150, election_max_ms: 300, ..Timing::default() },
+            // A transfer of leadership has one election timeout, also on a busy machine.
+            timing: Timing { election_min_ms: 1000, election_max_ms: 1500, ..Timing::default() },
             executor: ExecutorSettings { concurrency: 0, ..ExecutorSettings::default() },
             nodes: file.to_vec(),
             ..ClusterFile::default()

@@ -94,7 +94,7 @@ async fn half_a_snapshot(cluster: &mut Cluster, leader: usize, follower: usize) 
         submit(cluster, 40, LARGE).await;
         until(cluster, leader, "compacted beyond the log of the follower", |s| s.first > seen + 1).await;
         cluster.spawn(follower);
-        let is_installed = || cluster.log_of(follower).contains("the tables are those of a snapshot");
+        let is_installed = || cluster.log_of(follower).contains("installed a snapshot as of");
         wait_for("2 MiB of a snapshot", WITHIN, async || wanted(size(), |bytes| *bytes >= 2 << 20 || is_installed()))
             .await;
         cut(cluster, leader, follower).await;
@@ -104,6 +104,7 @@ async fn half_a_snapshot(cluster: &mut Cluster, leader: usize, follower: usize) 
             return half;
         }
         heal(cluster, leader).await;
+        equal(cluster, leader, follower).await;
         fs::write(cluster.log_file(follower), "").unwrap();
     }
 }

@@ -95,11 +95,16 @@ def test_a_task_that_kills_its_machine_fails_alone(node, application, is_late, c
     own = application("max_attempts=2&lease=2", task_acks_late=is_late)
     guilty = own.task("hold").delay()
     others = group(own.task("add", n, n) for n in range(3)).delay()
+    queue = job_of(node.client, guilty).queue
     for crash in range(crashes):
         worker = own.start()
         until(lambda crash=crash: own.runs().count("hold") > crash)
         until(lambda: is_late or node.client.get(job_of(node.client, guilty).id).progress.steps)
+        node.client.pause(queue)
+        if crash:  # The worker gives the other suspects back.
+            until(lambda: node.client.count("running", queue=queue) == 1)
         own.kill(worker)
+        node.client.resume(queue)
     own.start()
     assert others.get(TIMEOUT) == [0, 2, 4]
     with pytest.raises(WorkerLostError):

@@ -44,9 +44,11 @@ def test_each_acknowledged_request_has_one_job(queue, cluster, client, cleanup):
     share = REQUESTS // (KILLS + 1)
 
     def request(number):
-        # Requests slow down until a kill that is due has happened, so that none of them comes after the last one.
+        # Requests slow down until a kill that is due has happened. The last ones wait for the last kill.
         if number // share > len(kills) < KILLS:
             time.sleep(0.3)
+        if number >= REQUESTS - CALLERS:
+            until(lambda: len(kills) == KILLS, 2 * TIMEOUT)
         with closing(HTTPConnection("127.0.0.1", port, timeout=3 * TIMEOUT)) as connection:
             connection.request("POST", f"/{number}")
             reply = connection.getresponse()

@@ -292,6 +292,8 @@ class ClientTest(unittest.TestCase):
             pid = nodes.status()["nodes"][0]["pid"]
             os.kill(pid, signal.SIGSTOP)
             try:
+                threads = Path(f"/proc/{pid}/task")
+                until(lambda: all(") T " in stat.read_text() for stat in threads.glob("*/stat")))
                 self.assertRaises(Unknown, client.call, request, 0.3)
                 self.assertRaises(NotDone, client.get, 1, 0.1)
             finally:

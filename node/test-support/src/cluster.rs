@@ -15,6 +15,7 @@ use raftdeck_shared::{
     certificate::Files,
     client::{self, Channel, Client, Credentials, channel},
     cluster::ClusterFile,
+    system,
     wire::{self, NodeStatus, admin_client::AdminClient, jobs_client::JobsClient},
 };
 use serde_json::Value;
@@ -22,7 +23,7 @@ use tempfile::TempDir;
 
 use crate::{
     ports::Ports,
-    wait::{Seen, WITHIN, wait_for, wanted},
+    wait::{Seen, WITHIN, block_for, wait_for, wanted},
 };
 
 /// A node that does not answer in this time counts as down.
@@ -302,6 +303,16 @@ impl Cluster {
         wait_for(&format!("n{id}: {what}"), WITHIN, status).await
     }
 
+    /// Waits until every node answers and meets a condition.
+    pub async fn all_until(&self, what: &str, condition: impl Fn(&NodeStatus) -> bool) -> Vec<NodeStatus> {
+        self.statuses_until(what, |all| all.len() == self.file.nodes.len() && all.iter().all(&condition)).await
+    }
+
+    /// The status of every node. A busy one may need several tries.
+    pub async fn all_statuses(&self) -> Vec<NodeStatus> {
+        self.all_until("an answer of every node", |_| true).await
+    }
+
     /// Waits until the nodes that can be reached meet a condition.
     pub async fn statuses_until(&self, what: &str, condition: impl Fn(&[NodeStatus]) -> bool) -> Vec<NodeStatus> {
         wait_for(what, WITHIN, async || {
@@ -386,10 +397,14 @@ fn raftdeck(arguments: &[&str]) -> Command {
     command
 }
 
-/// Sends SIGKILL to all processes.
+/// Sends SIGKILL to all processes, and waits until they have ended and so given up their ports and locks.
 pub fn kill_9(pids: impl IntoIterator<Item = u32>) {
-    for pid in pids {
+    let pids = Vec::from_iter(pids);
+    for &pid in &pids {
         let pid = rustix::process::Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
         rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
+    }
+    for pid in pids {
+        block_for("the end of a killed process", WITHIN, || wanted(system::started(pid), Option::is_none));
     }
 }

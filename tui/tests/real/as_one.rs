@@ -238,9 +238,10 @@ async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
 async fn a_planned_stop_of_a_leader_leaves_no_forwarded_call_undecided() {
     let cluster = std::sync::Arc::new(start(3, 3));
     ready(&cluster).await;
-    let statuses = cluster.statuses().await;
-    let (leader, others): (Vec<_>, Vec<_>) = statuses.iter().partition(|status| status.groups[1].leader == status.node);
-    let (plain, restart) = (cluster.jobs(&others[0].name), format!("restart {}", leader[0].name));
+    let leader = super::groups::settled(&cluster, |_| true).await[1].leader.unwrap();
+    let other = cluster.file.nodes.iter().find(|node| node.id != leader).unwrap();
+    let plain = cluster.jobs(&other.name);
+    let restart = format!("restart {leader}");
     let restarted = tokio::task::spawn_blocking({
         let cluster = std::sync::Arc::clone(&cluster);
         move || cluster.run(&restart)
@@ -386,7 +387,7 @@ async fn a_group_that_is_down_gets_an_event_later_and_stops_no_worker() {
         client.submit(NewJob { events: vec!["go".into()], ..job("own", group) }, WITHIN).await.unwrap().id
     };
     let (down, up) = (submit(2).await, submit(3).await);
-    let statuses = cluster.statuses().await;
+    let statuses = cluster.all_statuses().await;
     let (lost, other): (Vec<_>, Vec<_>) = statuses.iter().partition(|status| status.groups[1].voters == [status.node]);
     kill_9([lost[0].pid]);
     cluster.run("event go");

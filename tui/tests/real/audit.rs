@@ -18,13 +18,14 @@ fn requests(entries: &[Value]) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_entry_outlasts_its_caller_and_its_leader() {
-    let cluster = Cluster::start(3, "");
+    // The stalled disks must cause no election.
+    let cluster = Cluster::start(3, "[timing]\nelection_min_ms = 2000\nelection_max_ms = 3000\n");
     cluster.run("submit bench x --queue mail");
     cluster.run("cancel --queue mail");
-    let leader = cluster.wait_for_leader().await;
     for node in &cluster.file.nodes {
         cluster.run(&format!("disk {} --stall 1s --for 60s", node.name));
     }
+    let leader = cluster.wait_for_leader().await;
     let mut jobs = cluster.jobs(&leader.name);
     tokio::select! {
         _ = jobs.pause_queue(wire::PauseQueueRequest { queue: "mail".into(), paused: true, ..Default::default() }) => {}

@@ -67,10 +67,16 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
         .collect();
     wait_for("some load", WITHIN, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 200)).await;
     let before = acknowledged.lock().unwrap().clone();
-    let leader = old.leader().await.unwrap();
     let file = old.path("jobs.backup");
     let path = file.to_str().unwrap();
-    let output = old.call(&["backup", path, "--json"]).json();
+    let (leader, output) = wait_for("a backup within one term", WITHIN, async || {
+        let _ = fs::remove_file(&file);
+        let leader = old.wait_for_leader().await;
+        let output = old.call(&["backup", path, "--json"]).json();
+        wanted(old.wait_for_leader().await.term, |term| *term == leader.term)?;
+        Ok((leader, output))
+    })
+    .await;
     stop.store(true, Ordering::Relaxed);
     for load in load {
         load.await.unwrap();
@@ -293,9 +299,9 @@ async fn equal_replicas() -> (Cluster, String) {
     let payload = "a".repeat(600);
     cluster.run(&format!("submit echo {payload} --delay 1h"));
     let last = cluster.wait_until_equal().await[0].last;
-    cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
+    cluster.all_until("the state databases", |status| status.remembered >= last).await;
     // Without a quorum, the logs stay as they are.
-    kill_9(cluster.statuses().await.iter().map(|status| status.pid));
+    kill_9(cluster.all_statuses().await.iter().map(|status| status.pid));
     cluster.run("down");
     (cluster, payload)
 }

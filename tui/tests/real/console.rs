@@ -210,7 +210,7 @@ async fn the_console_responds_while_nodes_fail_and_move() {
     terminal.until_console("the node at its new address", live(3));
     terminal.assert_responds();
 
-    let pids: Vec<u32> = cluster.statuses().await.iter().map(|s| s.pid).collect();
+    let pids: Vec<u32> = cluster.all_statuses().await.iter().map(|s| s.pid).collect();
     kill_9(pids);
     terminal.until_console("the loss of all nodes", |screen| screen.contains("no node answers"));
     terminal.assert_responds();

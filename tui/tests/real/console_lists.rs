@@ -167,13 +167,19 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
         cluster.run(&format!("link n1 n2 --delay {number}ms --for 5m"));
         format!("delay {number} ms")
     });
-    assert_follows(&terminal, "groups", "", |_| {
-        let leader = |status: &Value| status["leader"].as_str().unwrap_or("n1").to_owned();
-        let next = if leader(&full_status(&cluster)) == "n1" { "n2" } else { "n1" };
-        cluster.run(&format!("transfer {next}"));
-        let term = &full_status(&cluster)["term"];
-        if name == "one" { format!("leader {next} T{term}") } else { format!("g1 {next} {term}") }
-    });
+    terminal.run(":groups");
+    for _ in 0..2 {
+        let before = full_status(&cluster);
+        cluster.run(if before["leader"] == "n1" { "transfer n2" } else { "transfer n1" });
+        // Another election may follow, so each look at the screen needs a new status.
+        block_for("the new leader in the list of groups", WITHIN, || {
+            let now = wanted(full_status(&cluster), |now| now["term"].as_u64() > before["term"].as_u64())?;
+            let leader = now["leader"].as_str().ok_or("no leader")?;
+            let term = &now["term"];
+            let words = if name == "one" { format!("leader {leader} T{term}") } else { format!("g1 {leader} {term}") };
+            wanted(terminal.screen(), |screen| has_row(screen, &words))
+        });
+    }
     assert_follows(&terminal, "nodes", "", |_| {
         cluster.run("kill n3");
         cluster.up();

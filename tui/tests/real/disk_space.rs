@@ -44,7 +44,8 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
     submit(WITHIN).await.expect("two of three nodes have space");
     low("n2");
     let refusal = wait_for("a refusal", WITHIN, async || {
-        wanted(submit(Duration::from_millis(300)).await, Result::is_err).map(Result::unwrap_err)
+        let outcome = submit(Duration::from_millis(300)).await;
+        wanted(outcome, |outcome| matches!(outcome, Err(ClientError::Refused { .. }))).map(Result::unwrap_err)
     })
     .await;
     let ClientError::Refused { code: Code::ResourceExhausted, message } = &refusal else { panic!("{refusal:?}") };

@@ -128,14 +128,14 @@ async fn watches_lose_nothing_when_the_leader_dies() {
 async fn a_key_ends_with_its_lease_and_a_lock_with_its_client() {
     let cluster = Cluster::with_etcd(3);
     let (mut leases, mut keys) = (LeaseClient::new(connect(&cluster, 0)), KvClient::new(connect(&cluster, 1)));
-    let grant = LeaseGrantRequest { ttl: 2, id: 0 };
+    let grant = LeaseGrantRequest { ttl: 5, id: 0 };
     let lease = leases.lease_grant(grant).await.unwrap().into_inner().id;
     keys.put(PutRequest { lease, ..put("session", "here") }).await.unwrap();
     let mut gone =
         watch(connect(&cluster, 2), WatchCreateRequest { key: "session".into(), ..Default::default() }).await;
     let keep = [LeaseKeepAliveRequest { id: lease }, LeaseKeepAliveRequest { id: 1 }];
     let mut kept = leases.lease_keep_alive(tokio_stream::iter(keep)).await.unwrap().into_inner();
-    assert_eq!(kept.message().await.unwrap().unwrap().ttl, 2);
+    assert_eq!(kept.message().await.unwrap().unwrap().ttl, 5);
     assert_eq!(kept.message().await.unwrap().unwrap().ttl, 0, "there is no such lease");
 
     let mut locks = [0, 1].map(|node| LockClient::new(connect(&cluster, node)));

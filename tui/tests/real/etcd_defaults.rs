@@ -150,7 +150,7 @@ async fn paths_are_those_of_etcd_also_without_a_quorum() {
     }
     assert!(metrics.contains(r#"grpc_server_handled_total{grpc_code="OK",grpc_method="Range""#), "{metrics}");
 
-    kill_9(cluster.statuses().await[1..].iter().map(|status| status.pid));
+    kill_9(cluster.all_statuses().await[1..].iter().map(|status| status.pid));
     wait_for("the end of health", WITHIN, async || wanted(status("GET /health", "").await, |code| code == "503")).await;
     assert_eq!(status("GET /health?serializable=true&exclude=NOSPACE", "").await, "200");
     let serializable = transaction([Request::RequestRange(RangeRequest { serializable: true, ..read("k") })]);

@@ -158,7 +158,10 @@ async fn a_failed_disk_ends_its_node_and_loses_no_job() {
         let leader = cluster.wait_for_leader().await;
         assert_ok(&cluster.call(&["disk", &leader.name, verb]));
         another_leader(&cluster, &leader).await;
-        cluster.statuses_until("the node to stop", |up| up.iter().all(|status| status.node != leader.node)).await;
+        wait_for("the node to end", WITHIN, async || {
+            wanted(raftdeck_shared::system::started(leader.pid), Option::is_none)
+        })
+        .await;
         let log = cluster.path(&leader.name).join("node.log");
         let log = fs::read_to_string(&log).unwrap_or_else(|e| panic!("{}: {e}", log.display()));
         assert!(log.contains(&format!("log.db: {cause}")), "{log}");

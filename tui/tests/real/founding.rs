@@ -65,7 +65,7 @@ async fn new_disks_of_drained_founders_begin_no_second_copy() {
     founders.iter().for_each(|node| drop(cluster.run(&format!("drain {node}"))));
     founders.iter().for_each(|node| lose_disk(&cluster, node));
     cluster.up();
-    let statuses = cluster.statuses_until("several election timeouts", |all| all.iter().all(|s| s.uptime_ms > 2_500));
+    let statuses = cluster.all_until("several election timeouts", |s| s.uptime_ms > 2_500);
     for status in statuses.await.iter().filter(|status| founders.contains(&status.name)) {
         assert_eq!((status.groups[1].voters.len(), status.groups[1].last), (0, 0), "{status:?}");
     }
@@ -170,7 +170,7 @@ async fn the_only_group_continues_and_takes_its_old_voters_back() {
     cluster.until("recover --group 1 --accept-data-loss", "continues on n3").await;
     let new = submit(&cluster, 1, "new");
     cluster.up();
-    cluster.statuses_until("three voters", |all| all.iter().all(|s| s.generation == 1 && s.voters.len() == 3)).await;
+    cluster.all_until("three voters", |s| s.generation == 1 && s.voters.len() == 3).await;
     has(&cluster, old, "old");
     has(&cluster, new, "new");
 }
@@ -219,7 +219,7 @@ async fn a_replica_with_another_origin_keeps_its_data_and_halts() {
     let cluster = Cluster::start(3, "");
     let stop = async || {
         let last = cluster.wait_until_equal().await[2].last;
-        cluster.statuses_until("the state databases", |all| all.iter().all(|status| status.remembered >= last)).await;
+        cluster.all_until("the state databases", |status| status.remembered >= last).await;
         cluster.run("down");
     };
     let job = submit(&cluster, 1, "first");
@@ -279,9 +279,10 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
         own.state_store.write(&mut own.state, &own.machine.take_changes(), &start).unwrap();
     }
     cluster.run(&format!("restart {node}"));
+    let is_aside = |prefix| cluster.path(&node.to_string()).join(format!("{prefix}state.db.damaged")).exists();
+    wait_for("the wrong state to be set aside", WITHIN, async || wanted(is_aside("g2."), |is| *is)).await;
     let refilled = cluster.node_until(node.0, "a refill", |status| status.groups[1].live_jobs == 2).await;
     assert_eq!(refilled.storage_id, storage_id);
-    let is_aside = |prefix| cluster.path(&node.to_string()).join(format!("{prefix}state.db.damaged")).exists();
     assert_eq!(["", "g2.", "g3."].map(is_aside), [false, true, false]);
     jobs.iter().for_each(|job| has(&cluster, *job, "old"));
 }

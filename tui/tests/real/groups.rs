@@ -122,7 +122,7 @@ async fn nodes_are_added_drained_and_removed() {
 async fn all_groups_survive_restarts_and_an_emptied_disk() {
     let cluster = Cluster::with_options("--nodes 4 --groups 4");
     write_keys(&cluster);
-    kill_9(cluster.statuses().await.iter().map(|status| status.pid));
+    kill_9(cluster.all_statuses().await.iter().map(|status| status.pid));
     cluster.run("down");
     cluster.up();
     // One node is a learner of group 1, and the others are voters.

@@ -6,7 +6,10 @@ use std::{
 };
 
 use raftdeck_shared::identity::Role;
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{WITHIN, block_for},
+};
 use serde_json::{Value, json};
 
 use super::users::add_user;
@@ -56,7 +59,9 @@ fn every_node_takes_a_job_and_answers_with_its_result() {
             assert_eq!(send(&cluster, place, "POST /v1/jobs", &[JSON], r#"{"handler": "nope"}"#).1["field"], "handler");
         }
         assert_eq!(send(&cluster, 0, "POST /v1/jobs", &[JSON, key], r#"{"handler": "echo"}"#).0, 409);
-        let leader = cluster.call(&["status", "--json"]).json()["leader"].as_str().unwrap().to_owned();
+        let leader = block_for("a leader", WITHIN, || {
+            Ok(cluster.call(&["status", "--json"]).json()["leader"].as_str().ok_or("no leader")?.to_owned())
+        });
         cluster.run(&format!("kill {leader}"));
         let alive = cluster.file.nodes.iter().position(|node| node.name != leader).unwrap();
         assert_eq!(send(&cluster, alive, "POST /v1/jobs", &[JSON, "Idempotency-Key: next"], body).0 / 100, 2);
@@ -144,11 +149,12 @@ fn each_route_permits_the_roles_that_the_manual_names() {
     }
 }
 
-#[test]
-fn a_user_with_limited_queues_stays_in_them_on_every_node() {
+#[tokio::test]
+async fn a_user_with_limited_queues_stays_in_them_on_every_node() {
     let cluster = Cluster::with_http("--nodes 3 --tls");
     let alice = format!("Authorization: Bearer {}", add_user(&cluster, "alice", "operator", &["mail"]));
     cluster.run("submit bench x --queue payroll");
+    cluster.wait_until_equal().await; // Every node knows the token.
     for place in 0..3 {
         let status = |line, body| send(&cluster, place, line, &[JSON, &alice], body).0;
         assert_eq!(status("POST /v1/jobs", r#"{"handler": "echo", "queue": "mail"}"#), 201);
@@ -190,7 +196,7 @@ async fn the_worker_of_the_manual_runs_jobs_and_a_schedule() {
     }
     let schedule = r#"{"cron": "@every 1s", "job": {"handler": "shout", "payload": "tick"}}"#;
     assert_eq!(send(&cluster, 0, "PUT /v1/schedules/s", &[JSON], schedule).1["changed"], true);
-    cluster.until("jobs --handler shout --state completed --json", "\"id\"").await;
+    cluster.until("jobs --handler shout --payload tick --state completed --json", "\"id\"").await;
     assert_eq!(send(&cluster, 2, "GET /v1/schedules/s", &[], "").1["upcoming_ms"].as_array().unwrap().len(), 3);
     assert_eq!([0, 1].map(|_| send(&cluster, 1, "DELETE /v1/schedules/s", &[], "").0), [200, 404]);
 }

@@ -7,7 +7,10 @@ use std::{
 };
 
 use raftdeck_shared::wire::RegisterRequest;
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{WITHIN, block_for, wanted},
+};
 use serde_json::Value;
 
 /// The types of each field, by its path: `nodes[].pid`.
@@ -192,8 +195,14 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run(&format!("replay {} --svg {}", path("recording"), path("picture.svg")));
     let mut watch = cluster.command(&["watch", "--json"]);
     let mut watch = watch.stdout(std::process::Stdio::piped()).spawn().unwrap();
-    run("submit echo seen --wait");
-    let seen: Vec<String> = BufReader::new(watch.stdout.take().unwrap()).lines().take(3).map(Result::unwrap).collect();
+    let lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let reader = std::thread::spawn(|| Vec::from_iter(lines.take(3).map(Result::unwrap)));
+    // It prints only what happens once it has connected.
+    block_for("three events", WITHIN, || {
+        run("submit echo seen --wait");
+        wanted(reader.is_finished(), |is_finished| *is_finished)
+    });
+    let seen = reader.join().unwrap();
     watch.kill().unwrap();
     watch.wait().unwrap();
     run("up --bg");

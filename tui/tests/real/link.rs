@@ -174,6 +174,9 @@ impl Watch<'_> {
             return false;
         }
         self.until("more of the snapshot", |results, _| results.stored > requested).await;
+        if self.results.stored == requested {
+            return false; // The rest arrived between two checks.
+        }
         self.results.resumed.push((on_disk, self.results.stored));
         true
     }

@@ -170,7 +170,7 @@ async fn members_are_replaced_under_load_while_nodes_are_killed() {
     load.some_more(50).await;
 
     // Five nodes become three. A remaining node is killed during the first removal.
-    let stays = cluster.statuses().await.into_iter().find(|s| s.name == "n3").unwrap();
+    let stays = cluster.node_until(3, "an answer", |_| true).await;
     let (output, ()) = call_and(&cluster, &["remove", "n1", "--json"], async { kill_9([stays.pid]) }).await;
     assert_eq!(output.json()["node"], "n1");
     load.some_more(50).await;

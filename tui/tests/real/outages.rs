@@ -1,6 +1,6 @@
 //! What the commands of an operator say and do while nodes or quorums are missing.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use raftdeck_shared::{groups::group_of_queue, ids::GroupId, wire::NewJob};
 use raftdeck_test_support::{
@@ -75,8 +75,9 @@ async fn a_backup_without_a_quorum_has_the_whole_log_of_the_best_replica() {
     let job = NewJob { handler: "echo".into(), payload: "last".into(), delay_ms: 3_600_000, ..NewJob::default() };
     let request = raftdeck_shared::wire::SubmitRequest { job: Some(job), session: None };
     let mut jobs = old.jobs(&leader.name);
-    let _ = tokio::time::timeout(Duration::from_millis(200), jobs.submit(request)).await;
+    let submit = tokio::spawn(async move { jobs.submit(request).await });
     let survivor = old.node_until(leader.node, "an entry that is not committed", |own| own.last > own.commit).await;
+    submit.abort();
 
     let backup = old.path("backup").display().to_string();
     let output = old.call(&["backup", &backup, "--json"]).json();
