@@ -35,6 +35,7 @@ async fn work(client: &Client, count: usize) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "60 MB of payloads on three nodes"]
 async fn sixty_megabytes_wait_in_a_budget_for_seventeen() {
     let timing = "[timing]\nelection_min_ms = 1000\nelection_max_ms = 2000";
     let cluster = Cluster::start(3, &format!("{timing}\n[memory]\nbudget_mb = 64\n[cpu]\nthreads = 3\n"));

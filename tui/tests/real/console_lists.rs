@@ -193,6 +193,7 @@ fn the_lists_follow_a_busy_cluster_with_one_group() {
 }
 
 #[test]
+#[ignore = "takes a minute; the test with one group has the same steps"]
 fn the_lists_follow_a_busy_cluster_with_eight_groups() {
     lists_follow_a_busy_cluster("eight", "--groups 8");
 }

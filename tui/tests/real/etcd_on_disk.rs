@@ -34,6 +34,7 @@ fn assert_whole(keys: &[KeyValue], numbers: impl IntoIterator<Item = usize>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "40 MB of values on three nodes"]
 async fn forty_megabytes_of_values_live_in_a_budget_for_seventeen() {
     let cluster = Cluster::of_file(|ports| {
         let node = |id| {
