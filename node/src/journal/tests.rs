@@ -88,3 +88,19 @@ fn a_day_of_large_samples_survives_a_flood_of_events_within_the_bound() {
     let oldest = JournalRecord::decode(records.after(0, 1).encoded.remove(0)).unwrap();
     assert_eq!((oldest.at_ms, oldest.figures.is_some()), (DAY_MS, true));
 }
+
+/// A running node would drop these records after a day, so the file is read directly.
+#[test]
+fn the_journals_of_all_releases_are_read_whole() {
+    let mut journals = 0;
+    for release in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tui/tests/released")).unwrap() {
+        let archive = release.unwrap().path().join("four-groups.tar.gz");
+        let stored = Command::new("tar").arg("-xzOf").arg(&archive).arg("cluster/n1/journal").output().unwrap().stdout;
+        let folder = tempfile::tempdir().unwrap();
+        let mut copy = JournalFile::new(folder.path().into());
+        copy.rewrite(&Vec::from_iter(file::decode(&stored).map(|record| record.encode_to_vec().into()))).unwrap();
+        assert!(copy.read().unwrap() == stored, "{}", archive.display());
+        journals += usize::from(!stored.is_empty());
+    }
+    assert!(journals > 0);
+}

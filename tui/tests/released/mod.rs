@@ -18,6 +18,7 @@ use std::{
 mod library {
     include!("0.2.0/library.rs");
     include!("0.3.0/library.rs");
+    include!("0.4.0/library.rs");
 }
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");

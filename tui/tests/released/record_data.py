@@ -2,8 +2,9 @@
 
 CONTRIBUTING.md has the command. The interpreter must have the Python package of the release, with Celery.
 
-For each cluster, `NAME.tar.gz` has its folder, a backup and a recording, and `NAME.json` the answers. They hold for
-ten years: finished jobs are kept for a century, and the delayed job has the longest delay that there is.
+For each cluster, `NAME.tar.gz` has its folder with the journals, a backup and a recording. `NAME.audit` has its audit
+log, and `NAME.json` the other answers. They hold for ten years: finished jobs are kept for a century, and the delayed
+job has the longest delay that there is.
 """
 
 import json
@@ -30,7 +31,7 @@ Json = Any
 HANDLERS = "[handlers.later]\nexternal = true\n"
 
 # Fields that describe the moment of the question, and not what is stored.
-VOLATILE = {"applied", "handlers", "oldest_waiting_ms"}
+VOLATILE = {"applied", "handlers", "holdings", "memory_bytes", "oldest_waiting_ms"}
 
 # With the smallest memory budget, so many jobs and keys stay on disk. `stored.rs` reads each of them back.
 BACKLOG_JOBS = 400
@@ -110,6 +111,22 @@ def fill(cluster: Cluster) -> list[str]:
     return ids
 
 
+def apply_settings(cluster: Cluster) -> None:
+    """Applies a setting that the cluster file lacks, so that only the log has it."""
+    file = cluster.folder / "applied.toml"
+    file.write_text((cluster.folder / "cluster.toml").read_text() + "\n[jobs.queues.reports]\nkeep_finished = 777\n")
+    cluster.run("config", "apply", file)
+    file.unlink()
+
+
+def fill_share(cluster: Cluster) -> str:
+    """Adds a user with a share, and returns the id of its job."""
+    cluster.run("user", "set", "data", "--role", "submitter,worker", "--queue", "etl", "--key-prefix", "data/")
+    cluster.run("share", "set", "data", "--memory", "5MB", "--jobs", "1")
+    cluster.run("cert", "client", "data", "--role", "submitter")
+    return submit(cluster, f"later owned --queue etl --cert {cluster.folder}/certs/client.data.crt")
+
+
 def kill(cluster: Cluster) -> None:
     """Ends all nodes without a last write."""
     for node in cluster.status()["nodes"]:
@@ -149,6 +166,7 @@ def lasting(value: Json) -> Json:
 def record(programs: Path, release: Path, name: str, options: str) -> None:
     with tempfile.TemporaryDirectory() as work, Cluster(Path(work, "cluster"), programs) as cluster:
         start(cluster, options)
+        apply_settings(cluster)
         fill_backlog(cluster)
         begin_celery_tasks(cluster)
         recorder_command = cluster.command("record", Path(work, "recording"))
@@ -164,9 +182,12 @@ def record(programs: Path, release: Path, name: str, options: str) -> None:
         if "--tls" in options:
             cluster.run("user", "set", "shop", "--role", "submitter", "--queue", "mail")
             cluster.run("token", "create", "shop", "--for", "3650d")
-            questions.append("user list")
+            ids.append(fill_share(cluster))
+            questions += ["user list", "share list"]
         questions += [f"job {job}" for job in ids]
         answers = {question: lasting(cluster.json(*question.split())) for question in questions}
+        answers["config show"] = {"settings": cluster.json("config", "show")["settings"]}
+        (release / f"{name}.audit").write_text(cluster.run("--json", "audit", "--lines", "1000"))
         lines = ",\n".join(f"{json.dumps(question)}: {json.dumps(answer)}" for question, answer in answers.items())
         (release / f"{name}.json").write_text(f"{{\n{lines}\n}}\n")
         cluster.run("backup", Path(work, "backup"))

@@ -19,6 +19,9 @@ Json = Any
 # Rustdoc names the module that defines an item. In other crates, that may be private.
 PUBLIC_PATHS = {
     "Channel": "tonic::transport::Channel",
+    "ControlFlow": "std::ops::ControlFlow",
+    "Query": "raftdeck_shared::query::Query",
+    "QueryError": "raftdeck_shared::query::QueryError",
     "Future": "Future",
     "Fn": "Fn",
     "FnMut": "FnMut",

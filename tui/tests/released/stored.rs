@@ -110,6 +110,17 @@ async fn assert_backlog_is_whole(cluster: &Cluster) {
     assert!(values.eq((0..20).map(backlog_payload)), "{found}");
 }
 
+/// Checks that the audit log has each entry that the release has listed. Releases before 0.4.0 have no such list.
+fn assert_audit_is_whole(cluster: &Cluster, archive: &Path) {
+    let Ok(released) = fs::read_to_string(archive.with_extension("").with_extension("audit")) else { return };
+    let entries = |text: &str| Vec::from_iter(text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    let today = entries(&cluster.run("audit --lines 1000 --json"));
+    for entry in entries(&released) {
+        let kept = today.iter().find(|kept| kept["id"] == entry["id"]).unwrap_or_else(|| panic!("lost: {entry}"));
+        assert_includes(kept, &entry, "audit");
+    }
+}
+
 /// Checks that a cluster answers as the release did, and goes on with the work.
 async fn assert_whole(cluster: &Cluster, archive: &Path) {
     let file = archive.with_extension("").with_extension("json");
@@ -157,6 +168,7 @@ async fn a_stored_cluster_with_one_group_opens_whole() {
     for archive in files("one-group.tar.gz") {
         let cluster = opened(&archive);
         assert_whole(&cluster, &archive).await;
+        assert_audit_is_whole(&cluster, &archive);
         let is_equal =
             |all: &[NodeStatus]| all.len() == 3 && all.iter().all(|node| node.state_hash == all[0].state_hash);
         cluster.statuses_until("equal states", is_equal).await;
@@ -166,7 +178,9 @@ async fn a_stored_cluster_with_one_group_opens_whole() {
 #[tokio::test]
 async fn a_stored_cluster_with_several_groups_and_users_opens_whole() {
     for archive in files("four-groups.tar.gz") {
-        assert_whole(&opened(&archive), &archive).await;
+        let cluster = opened(&archive);
+        assert_whole(&cluster, &archive).await;
+        assert_audit_is_whole(&cluster, &archive);
     }
 }
 
