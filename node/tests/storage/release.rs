@@ -65,7 +65,7 @@ fn a_directory_of_release_0_1_can_be_opened_and_written() {
 
 #[test]
 fn an_entry_of_a_newer_release_stops_the_start_with_an_error() {
-    let home = Home::new();
+    let home = Home::in_memory(); // Beside the folder of the cluster.
     let newer = Entry { index: Index(1), term: Term(1), kind: EntryKind::Command(vec![99].into()) };
     append(&mut home.open(), &[write(1, vec![newer], 1)]);
     let cluster = Cluster::of_file(|ports| {
@@ -79,4 +79,25 @@ fn an_entry_of_a_newer_release_stops_the_start_with_an_error() {
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(error.contains("entry 1 of the log was written by a newer release"), "{error}");
+}
+
+/// Applies the rule by which all releases up to 0.4.0 refuse a directory.
+fn is_refused_by_releases(home: &Home) -> bool {
+    let log = tokio_rusqlite::rusqlite::Connection::open(home.data().join("log.db")).unwrap();
+    let select = "select format, storage_id, crc from identity";
+    let (format, id, crc): (i64, String, u32) = log.query_row(select, [], |row| row.try_into()).unwrap();
+    format > 3 && crc == crc32fast::hash(format!("{format} test n1 {id} false ").as_bytes())
+}
+
+#[test]
+fn earlier_releases_refuse_a_directory_from_its_first_start_on() {
+    let upgraded = release_0_1();
+    upgraded.open_as(2).unwrap_err();
+    assert!(!is_refused_by_releases(&upgraded), "a refused start is no upgrade");
+    let without_log = release_0_1();
+    fs::remove_file(without_log.data().join("log.db")).unwrap();
+    for home in [upgraded, without_log, Home::new()] {
+        drop(home.open());
+        assert!(is_refused_by_releases(&home));
+    }
 }

@@ -31,7 +31,9 @@ pub enum StorageError {
     #[error("this data directory has {found} groups, expected {wanted}; the number of groups of a cluster is fixed")]
     Groups { found: usize, wanted: usize },
     /// A newer release wrote the file.
-    #[error("{file} has format {found}, this program reads formats up to {newest}")]
+    #[error(
+        "{file} has format {found}, this program reads formats up to {newest}; a newer release has used it: run that release"
+    )]
     Format { file: &'static str, found: i64, newest: i64 },
     /// The log and the state are not those of the other nodes. The next start begins without them.
     #[error(

@@ -22,8 +22,11 @@ use super::{
     transaction::{Database as _, Transaction},
 };
 
-/// The newest format of the tables. It has the column `place`, which only several groups need: one group keeps format 2.
-const FORMAT: i64 = 3;
+/// The format of the whole data directory. It is stored in the owner's row, because every release reads that row first, and
+/// refuses a higher number before it changes a file. Without that guard, it would take newer records for corrupt ones.
+///
+/// Each release has its own number. Formats 2 and 3 only said whether the entries have the column `place`.
+pub(super) const FORMAT: i64 = 4;
 
 /// How often a scan of a damaged file begins again.
 const SCANS_MAX: usize = 150;
@@ -206,8 +209,7 @@ pub(super) fn read_logs(conn: &mut Connection, groups: usize, wanted: &Identity)
     let mut reads = vec![common; groups];
     read_groups(conn, GroupId::FIRST, &mut reads)?;
     if reads.iter().all(|read| read.trouble.is_none()) {
-        let checked = check_file(conn, groups).and_then(|()| if groups > 1 { add_places(conn) } else { Ok(()) });
-        checked.or_else(|error| reads[0].note_damage(error))?;
+        check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
     }
     Ok(reads)
 }
@@ -243,7 +245,7 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
     }
     // The rows of several groups are mixed. A page that cannot be read may have none of some groups, so the scan goes on behind it.
     let (mut from, mut step, mut trouble) = (0, 1, None);
-    for _ in 0..if format(conn).is_ok_and(|format| format == FORMAT) { SCANS_MAX } else { 1 } {
+    for _ in 0..if has_places(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
         let began = from;
         match read_entries(conn, first, &mut open, &mut from) {
             Err(error) if error.is_damage() => trouble = trouble.or(Some(error.to_string())),
@@ -261,21 +263,26 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
     Ok(())
 }
 
-/// The format that the tables have.
-pub(super) fn format(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<i64> {
-    conn.query_row("select 2 + count(*) from pragma_table_info('entries') where name = 'place'", [], |r| r.get(0))
+/// Whether the entries have the column `place`, which only several groups need.
+fn has_places(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<bool> {
+    conn.query_row("select count(*) from pragma_table_info('entries') where name = 'place'", [], |r| r.get(0))
 }
 
-/// Migrates the tables to format 3, unless they have it. The rows stay as they are.
-pub(super) fn add_places(conn: &mut Connection) -> Result<(), StorageError> {
+/// Migrates the tables of an earlier release, which refuses the directory from then on. Durable when it returns.
+/// Call it before any other file is changed.
+pub(super) fn upgrade(conn: &Connection, groups: usize) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    if format(conn).map_err(&error)? == FORMAT {
+    let needs_places = groups > 1 && !has_places(conn).map_err(&error)?;
+    let select = "select cluster_id, node, storage_id, joins, instead_of from identity where format < ?";
+    let outdated = conn.query_row(select, [FORMAT], owner_row).optional().map_err(&error)?;
+    if !needs_places && outdated.is_none() {
         return Ok(());
     }
     let tx = Transaction::begin(conn).map_err(&error)?;
-    tx.execute_batch("alter table entries add column place integer").map_err(&error)?;
-    let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
-    if let Some(owner) = tx.first_row(select, [], owner_row).map_err(&error)? {
+    if needs_places {
+        tx.execute_batch("alter table entries add column place integer").map_err(&error)?;
+    }
+    if let Some(owner) = outdated {
         tx.execute("update identity set format = ?, crc = ?", params![FORMAT, owner.checksum(FORMAT)])
             .map_err(&error)?;
     }
@@ -324,7 +331,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
     if format > FORMAT && crc == i64::from(owner.checksum(format)) {
         return Err(StorageError::Format { file: LOG, found: format, newest: FORMAT });
     }
-    if format != self::format(conn).map_err(&error)? || crc != i64::from(owner.checksum(format)) {
+    if crc != i64::from(owner.checksum(format)) {
         return Err(StorageError::Damaged(format!("{LOG}: its owner's row does not match its checksum")));
     }
     is_ours(&owner, wanted)?;
@@ -342,9 +349,9 @@ pub(super) fn move_to_cluster(conn: &Connection, cluster_id: &str) -> Result<(),
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
     let moved = conn.query_row(select, [], owner_row).and_then(|mut owner| {
         cluster_id.clone_into(&mut owner.identity.cluster_id);
-        let checksum = owner.checksum(format(conn)?);
+        let checksum = owner.checksum(FORMAT);
         Transaction::run(conn, |tx| {
-            tx.execute("update identity set cluster_id = ?, crc = ?", params![cluster_id, checksum])
+            tx.execute("update identity set cluster_id = ?, format = ?, crc = ?", params![cluster_id, FORMAT, checksum])
         })
     });
     moved.map_err(StorageError::sqlite(LOG))
@@ -418,7 +425,7 @@ fn read_entries(
     from: &mut i64,
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    let place = if format(conn).map_err(&error)? == FORMAT { "coalesce(place, key)" } else { "key" };
+    let place = if has_places(conn).map_err(&error)? { "coalesce(place, key)" } else { "key" };
     let select =
         format!("select {place}, term, kind, payload, crc, chain, key from entries where key >= ? order by key");
     let mut statement = conn.prepare(&select).map_err(&error)?;
@@ -467,4 +474,13 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
     read.chains.push(chain);
     read.rows.push(own);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_release_has_its_own_format() {
+        let release = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
+        assert_eq!((release, super::FORMAT), ("0.5", 4), "raise FORMAT, so that the last release refuses the new data");
+    }
 }

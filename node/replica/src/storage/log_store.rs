@@ -17,7 +17,7 @@ use super::{
     LOG,
     checksum::{Chain, Raw, membership_bytes},
     error::StorageError,
-    log_read::{Beginning, LogRead, Owner, add_places, format, hard_checksum, place, signed},
+    log_read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, place, signed, upgrade},
     log_rows::{Row, Rows},
     mark::{LogEnd, Mark},
     transaction::{Database, Transaction},
@@ -86,23 +86,20 @@ impl LogStore {
     ) -> Result<LogStore, StorageError> {
         let error = StorageError::sqlite(LOG);
         let mut rows = Rows::new(logs.len());
-        if logs.len() > 1 {
-            add_places(conn)?;
-        }
-        let format = format(conn).map_err(&error)?;
+        upgrade(conn, logs.len())?;
         let tx = Transaction::begin(conn).map_err(&error)?;
         let Owner { identity, storage_id, joins, instead_of } = owner;
         tx.execute(
             "insert into identity (one, format, cluster_id, node, storage_id, joins, instead_of, crc)
              values (1, ?, ?, ?, ?, ?, ?, ?)",
             params![
-                format,
+                FORMAT,
                 identity.cluster_id,
                 signed(identity.node.0),
                 storage_id,
                 joins,
                 instead_of,
-                owner.checksum(format)
+                owner.checksum(FORMAT)
             ],
         )
         .map_err(&error)?;

@@ -12,7 +12,7 @@
 //! | the state database is missing, because an earlier run found it corrupt ([`StateStore::move_aside`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
-//! | the files belong to another node or cluster, are in use, were never here, or are an old copy of the only voter | not at all: this is an error |
+//! | the files belong to another node or cluster or to a newer release, are in use, were never here, or are an old copy of the only voter | not at all: this is an error |
 //!
 //! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
 //! is sent, and soon after each acknowledgement. So without a readable mark, the node cannot know what it has sent.
@@ -44,7 +44,7 @@ use super::{
     error::StorageError,
     generation::{self, Generations, Promise},
     group_files::{GroupFiles, name_in},
-    log_read::{Beginning, LogRead, Owner, newest_membership, read_logs},
+    log_read::{Beginning, LogRead, Owner, newest_membership, read_logs, upgrade},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
     recovery, snapshot,
@@ -151,6 +151,10 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
     let generations = Generations::read(files).map_err(StorageError::io(GENERATION))?;
     if let (Some(owner), Some(known_id)) = (&read.owner, &known_id) {
         accept_directory(files, owner, known_id, &generations)?;
+    }
+    // This is the point of no return of an upgrade. A damaged log gets the new format when it is replaced.
+    if let Some(log) = &log {
+        upgrade(log, groups)?;
     }
     GroupFiles::all(files, groups)
         .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
