@@ -159,6 +159,8 @@ pub(super) fn is_within(grant: &Grant, path: &str) -> bool {
 pub(super) fn needs_users(path: &str, groups: usize) -> bool {
     let is_harmless = match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", _)) => groups == 1,
+        // The users in the recovered data decide instead: see `Order::unchecked_user`.
+        Some(("/raftdeck.v1.Groups", "Recover")) => true,
         call => matches!(call, Some(("/raftdeck.v1.Admin", "Status" | "Members" | "Observe"))),
     };
     !is_harmless && callers(path) != Some(Callers::All)

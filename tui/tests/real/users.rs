@@ -201,3 +201,27 @@ fn an_empty_node_does_not_trust_a_certificate_that_may_be_disabled() {
     cluster.call(&["restart", "n2", "--json"]).json();
     assert_refused(&cluster.call(&["snapshot", "n2"]), "cannot check users");
 }
+
+#[test]
+fn empty_nodes_recover_what_they_set_aside_only_for_an_admin_of_that_data() {
+    for (count, groups) in [(1, "1"), (2, "1,2")] {
+        let cluster = Cluster::with_options(&format!("--tls --nodes 1 --groups {count}"));
+        let job = cluster.call(&["submit", "echo", "kept", "--delay", "1h", "--json"]).json()["id"].clone();
+        cluster.run("cert client disabled --role admin");
+        cluster.run("cert client demoted --role admin");
+        cluster.run("user disable disabled");
+        cluster.run("user set demoted --role viewer");
+        cluster.run("down");
+        std::fs::remove_file(cluster.path("n1/mark")).unwrap();
+        cluster.run("restart n1");
+
+        let recover = ["recover", "n1", "--set-aside", "--group", groups, "--accept-data-loss"];
+        for name in ["disabled", "demoted"] {
+            let certificate = cluster.path(&format!("certs/client.{name}.crt"));
+            let output = cluster.command(&recover).env("RAFTDECK_CERT", certificate).output().unwrap();
+            assert_refused(&CallOutput::of(&output), &format!("user {name} is disabled or is no admin"));
+        }
+        cluster.run(&recover.join(" "));
+        assert!(cluster.run(&format!("job {job}")).contains("kept"));
+    }
+}

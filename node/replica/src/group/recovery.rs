@@ -6,9 +6,11 @@
 //!
 //! Group 1 itself cannot take the first step, so its table changes in the second.
 
+use raftdeck_access::Users;
 use raftdeck_machine::{Call, Feature};
 use raftdeck_placement::{ConfigChange, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
+use raftdeck_shared::identity::Role;
 
 use super::{Command, Machine, Refused, Replica};
 
@@ -33,6 +35,9 @@ pub struct Order {
     pub unix_ms: u64,
     /// Only find out whether it can be done.
     pub is_trial: bool,
+    /// The name in the caller's certificate, if the node's group 1 is empty and so has no users to check it against. Group 1 then
+    /// continues only if its recovered users accept that name as an admin. No other group can continue before group 1.
+    pub unchecked_user: Option<String>,
 }
 
 impl Order {
@@ -59,11 +64,21 @@ impl Order {
         }
     }
 
+    fn check_user(&self, users: &Users) -> Result<(), Refused> {
+        let Some(name) = &self.unchecked_user else { return Ok(()) };
+        // Without a user of this name, the role in the certificate counts.
+        let Some((user, grant)) = users.get(name).zip(users.grant(name)) else { return Ok(()) };
+        if user.is_disabled || grant.is_limited() || !grant.roles.contains(&Role::Admin) {
+            return Err(Refused::NotNow(format!("in the data to recover, user {name} is disabled or is no admin")));
+        }
+        Ok(())
+    }
+
     /// Makes a state the first of the new generation, and returns where its log begins. `end` is where the old one ends, and
     /// `term` is the highest that this node has seen.
     ///
     /// # Errors
-    /// The state is of this generation already, or the placement table refuses the node.
+    /// The state is of this generation already, its users refuse the caller, or the placement table refuses the node.
     pub fn begin(
         &self,
         machine: &mut Machine,
@@ -71,6 +86,7 @@ impl Order {
         (term, storage): (Term, StorageId),
     ) -> Result<LogStart, Refused> {
         let Recovery { group, node, generation, .. } = self.recovery;
+        self.check_user(&machine.service().users)?;
         let placement = &machine.service().placement;
         let (before, has_table) = (placement.origin().generation, placement.table().is_some());
         let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms, node))];

@@ -87,12 +87,13 @@ impl Groups for GroupsService {
     }
 
     async fn recover(&self, request: Request<wire::RecoverRequest>) -> Result<Response<wire::RecoverReply>, Status> {
-        let recover = self.continue_group(request.get_ref());
+        let caller = Caller::of(&request);
+        let recover = self.continue_group(&caller, request.get_ref());
         if request.get_ref().trial {
             return recover.await.map(Response::new);
         }
         let asked = Asked::Recover(request.get_ref().clone());
-        call::Record::of(&self.context, &Caller::of(&request), asked, Vec::new())
+        call::Record::of(&self.context, &caller, asked, Vec::new())
             .around(&self.context, recover)
             .await
             .map(Response::new)

@@ -11,7 +11,7 @@ use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use tonic::Status;
 
 use super::GroupsService;
-use crate::api::call::refusal::refused;
+use crate::{access::Caller, api::call::refusal::refused};
 
 impl GroupsService {
     pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
@@ -26,7 +26,11 @@ impl GroupsService {
     }
 
     /// Has no time limit, because it copies the state database.
-    pub(super) async fn continue_group(&self, request: &RecoverRequest) -> Result<RecoverReply, Status> {
+    pub(super) async fn continue_group(
+        &self,
+        caller: &Caller,
+        request: &RecoverRequest,
+    ) -> Result<RecoverReply, Status> {
         let recovery = self.recovery_of(request)?;
         if recovery.node != self.context.node {
             return Err(Status::invalid_argument(format!("this is {}, not {}", self.context.node, recovery.node)));
@@ -39,8 +43,10 @@ impl GroupsService {
         };
         let handle = &self.context.handles[recovery.group.position()];
         let lineage = self.context.standing.borrow().lineage.clone();
-        let kept =
-            handle.recover(Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial }, lineage).await;
+        let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
+        let unchecked_user = caller.principal.user().filter(|_| !has_users).map(ToString::to_string);
+        let order = Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial, unchecked_user };
+        let kept = handle.recover(order, lineage).await;
         let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
         let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
         Ok(RecoverReply { last: last.0, corrupt_jobs: corrupt_jobs.len() as u64, corrupt_ids })
