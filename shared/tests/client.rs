@@ -47,7 +47,7 @@ struct Script {
 }
 
 fn node(answers: impl IntoIterator<Item = Answer>) -> FakeNode<Script> {
-    FakeNode::start(Script { answers: Mutex::new(answers.into_iter().collect()), ..Script::default() })
+    FakeNode::in_memory(Script { answers: Mutex::new(answers.into_iter().collect()), ..Script::default() })
 }
 
 fn with_client(answers: impl IntoIterator<Item = Answer>) -> (FakeNode<Script>, Client) {
@@ -71,6 +71,7 @@ impl Script {
     }
 }
 
+#[tonic::async_trait]
 impl Answers for Script {
     async fn open_session(&self) -> Result<wire::OpenSessionReply, Status> {
         if self.opens_no_session.load(Ordering::Relaxed) {
@@ -120,7 +121,7 @@ async fn outcome(client: &Client, within: Duration) -> Result<u64, ClientError> 
     client.cancel(JobId(1), within).await.map(|reply| reply.index)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_another_leader_replaced_is_sent_again() {
     let (node, client) = with_client([Answer::Error(Code::Aborted), Answer::Ok]);
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
@@ -130,14 +131,14 @@ async fn a_request_that_another_leader_replaced_is_sent_again() {
     assert!(matches!(error, ClientError::NotDone(_)), "{error:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_is_repeated_until_a_full_cluster_accepts_it() {
     let (node, client) = with_client([Answer::Error(Code::ResourceExhausted), Answer::Ok]);
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
     assert_eq!(node.attempts(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_fails_if_the_cluster_stays_full() {
     let (node, client) = with_client([Answer::Error(Code::ResourceExhausted)]);
     match outcome(&client, SHORT).await.unwrap_err() {
@@ -147,7 +148,7 @@ async fn a_request_fails_if_the_cluster_stays_full() {
     assert!(node.attempts() <= 3, "there must be a pause between attempts");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
     for first in [Answer::Error(Code::Unknown), Answer::Silence] {
         let (node, client) = with_client([first, Answer::Error(Code::ResourceExhausted)]);
@@ -159,7 +160,7 @@ async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_outcome_is_unknown_if_the_user_is_locked_out_after_an_attempt() {
     let (_node, client) = with_client([Answer::Error(Code::Unknown), Answer::Error(Code::Unauthenticated)]);
     assert!(matches!(outcome(&client, LONG).await, Err(ClientError::Unknown(_))));
@@ -196,7 +197,7 @@ async fn an_interactive_call_waits_while_one_node_answers() {
     assert_eq!(outcome(&client, LONG).await.unwrap(), 7);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn any_other_refusal_ends_the_call_at_once() {
     let (node, client) = with_client([Answer::Error(Code::InvalidArgument), Answer::Ok]);
     let error = outcome(&client, LONG).await.unwrap_err();
@@ -213,7 +214,7 @@ async fn a_new_member_is_found_although_no_node_names_a_leader() {
     assert_eq!(later.attempts(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_attempts_have_the_same_call_number() {
     let lost = Answer::Error(Code::Unknown);
     let (node, client) = with_client([lost, Answer::Error(Code::Aborted), Answer::Ok]);
@@ -224,14 +225,14 @@ async fn all_attempts_have_the_same_call_number() {
 }
 
 /// The lost reply may have leased jobs. If the client gave up, no worker would get them until the leases end.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_claim_without_a_reply_is_sent_again_as_the_same_call() {
     let (node, client) = with_client([Answer::Silence, Answer::Ok]);
     let claimed = client.claim(wire::ClaimRequest { max_jobs: 1, ..wire::ClaimRequest::default() }).await.unwrap();
     assert_eq!((claimed.jobs.len(), node.calls()), (1, vec![(1, 1), (1, 1)]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_session_has_one_call_at_a_time_even_if_its_caller_stopped_waiting() {
     let (node, client) = with_client([Answer::Silence, Answer::Ok, Answer::Ok, Answer::Expired, Answer::Ok]);
     let mut silent = Box::pin(outcome(&client, LONG));
@@ -250,7 +251,7 @@ async fn a_session_has_one_call_at_a_time_even_if_its_caller_stopped_waiting() {
     assert_eq!(node.calls()[3..], [(1, 3), (3, 1)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_that_was_not_executed_is_repeated_in_a_new_session() {
     let (node, client) = with_client([Answer::Ok, Answer::Error(Code::Aborted), Answer::Expired, Answer::Ok]);
     outcome(&client, LONG).await.unwrap();
@@ -258,7 +259,7 @@ async fn a_call_that_was_not_executed_is_repeated_in_a_new_session() {
     assert_eq!(node.calls(), [(1, 1), (1, 2), (1, 2), (2, 1)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_outcome_is_unknown_if_the_session_expired_after_an_attempt() {
     let (node, client) = with_client([Answer::Error(Code::Unavailable), Answer::Expired, Answer::Ok]);
     let error = outcome(&client, LONG).await.unwrap_err();
@@ -269,14 +270,14 @@ async fn the_outcome_is_unknown_if_the_session_expired_after_an_attempt() {
     assert_eq!(node.calls()[2..], [(2, 1)], "the next call uses a new session");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_client_pauses_between_sessions_that_expire_at_once() {
     let (node, client) = with_client([Answer::Expired]);
     outcome(&client, SHORT).await.unwrap_err();
     assert!(node.attempts() <= 12, "there must be a pause between attempts: {}", node.attempts());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_is_not_sent_without_a_session() {
     let (node, client) = with_client([Answer::Ok]);
     node.opens_no_session.store(true, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use futures_util::{
 };
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
-    client::{API_MESSAGE_BYTES_MAX, Channel},
+    client::{API_MESSAGE_BYTES_MAX, Channel, pipes},
     operations::OperationRequest,
     wire::{
         self,
@@ -26,62 +26,86 @@ use tokio::{
     runtime::{Builder, Runtime},
     sync::mpsc,
 };
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
 use tonic::{
     Request, Response, Status, Streaming,
-    transport::{Server, server::TcpIncoming},
+    transport::{
+        Server,
+        server::{Router, TcpIncoming},
+    },
 };
 
-/// A running fake node, which derefs to its script. It has its own thread, so that it stops like a killed process when it is
-/// dropped: at once, and with its connections.
+/// A running fake node, which derefs to its script. Only this handle is generic, so the server is compiled once for all tests.
 #[derive(Debug)]
 pub struct FakeNode<A> {
     pub api: SocketAddr,
     answers: Arc<A>,
+    /// `None` if it runs on the runtime of the test.
     runtime: Option<Runtime>,
 }
 
 impl<A: Answers> FakeNode<A> {
+    /// Serves over pipes, on the runtime of the test and until that ends. A paused clock then never overtakes an answer.
+    #[must_use]
+    pub fn in_memory(answers: A) -> FakeNode<A> {
+        let answers = Arc::new(answers);
+        FakeNode { api: serve_pipes(answers.clone()), answers, runtime: None }
+    }
+
     /// Serves at a free port.
     #[must_use]
     pub fn start(answers: A) -> FakeNode<A> {
         FakeNode::start_at(([127, 0, 0, 1], 0).into(), answers)
     }
 
-    /// Serves at an address.
+    /// Serves at an address. The node has its own thread, so that it stops like a killed process when it is dropped: at once, and
+    /// with its connections.
     ///
     /// # Panics
-    /// It is in use.
+    /// The address is in use.
     #[must_use]
     pub fn start_at(address: SocketAddr, answers: A) -> FakeNode<A> {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-        let entered = runtime.enter();
-        let incoming = TcpIncoming::bind(address).expect("a free port").with_nodelay(Some(true));
-        drop(entered);
-        let api = incoming.local_addr().expect("a bound listener has an address");
         let answers = Arc::new(answers);
-        let served = Arc::clone(&answers);
-        runtime.spawn(async move {
-            let jobs = JobsServer::new(Service(Arc::clone(&served))).max_decoding_message_size(API_MESSAGE_BYTES_MAX);
-            let server =
-                Server::builder().add_service(jobs).add_service(AdminServer::new(Service(Arc::clone(&served))));
-            tokio::select! {
-                ended = server.serve_with_incoming(incoming) => ended.expect("the server runs"),
-                () = served.closes_listener() => {}
-            }
-        });
+        let (api, runtime) = serve_port(address, answers.clone());
         FakeNode { api, answers, runtime: Some(runtime) }
     }
 
     /// Stops the node, and waits until its port is free.
     ///
     /// # Panics
-    /// Its thread has panicked.
+    /// It has no port, or its thread has panicked.
     pub async fn kill(mut self) {
-        let runtime = self.runtime.take().expect("the node runs until it is killed");
+        let runtime = self.runtime.take().expect("the node has a port");
         let end = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(5)));
         end.await.expect("the runtime stops");
     }
+}
+
+fn serve_pipes(answers: Arc<dyn Answers>) -> SocketAddr {
+    let (api, connections) = pipes::listen();
+    let incoming = UnboundedReceiverStream::new(connections).map(Ok::<_, std::io::Error>);
+    tokio::spawn(router(answers).serve_with_incoming(incoming));
+    api
+}
+
+fn serve_port(address: SocketAddr, answers: Arc<dyn Answers>) -> (SocketAddr, Runtime) {
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let entered = runtime.enter();
+    let incoming = TcpIncoming::bind(address).expect("a free port").with_nodelay(Some(true));
+    drop(entered);
+    let api = incoming.local_addr().expect("a bound listener has an address");
+    runtime.spawn(async move {
+        tokio::select! {
+            ended = router(Arc::clone(&answers)).serve_with_incoming(incoming) => ended.expect("the server runs"),
+            () = answers.closes_listener() => {}
+        }
+    });
+    (api, runtime)
+}
+
+fn router(answers: Arc<dyn Answers>) -> Router {
+    let jobs = JobsServer::new(Service(Arc::clone(&answers))).max_decoding_message_size(API_MESSAGE_BYTES_MAX);
+    Server::builder().add_service(jobs).add_service(AdminServer::new(Service(answers)))
 }
 
 impl<A> Deref for FakeNode<A> {
@@ -107,7 +131,7 @@ pub fn not_scripted() -> Status {
 }
 
 /// The gRPC services of a fake node.
-struct Service<A>(Arc<A>);
+struct Service(Arc<dyn Answers>);
 
 /// Makes [`Answers`] and both services from the lists of their calls with one reply.
 macro_rules! services {
@@ -117,23 +141,24 @@ macro_rules! services {
         admin { $($admin:ident($admin_request:ident) -> $admin_reply:ident;)* }
     ) => {
         /// The script of a fake node. A method has the name of the call that it answers.
+        #[tonic::async_trait]
         pub trait Answers: Send + Sync + 'static {
             /// Answers an operation, whether it arrives as a request of its own or on a stream of calls.
-            fn call(&self, _: call::Request) -> impl Future<Output = Result<Outcome, Status>> + Send {
-                async { Err(not_scripted()) }
+            async fn call(&self, _: call::Request) -> Result<Outcome, Status> {
+                Err(not_scripted())
             }
 
             /// Opens session 1 by default.
-            fn open_session(&self) -> impl Future<Output = Result<wire::OpenSessionReply, Status>> + Send {
-                async { Ok(wire::OpenSessionReply { session: 1, idle_ms_max: 1000 }) }
+            async fn open_session(&self) -> Result<wire::OpenSessionReply, Status> {
+                Ok(wire::OpenSessionReply { session: 1, idle_ms_max: 1000 })
             }
 
-            $(fn $read(&self, _: wire::$read_request) -> impl Future<Output = Result<wire::$read_reply, Status>> + Send {
-                async { Err(not_scripted()) }
+            $(async fn $read(&self, _: wire::$read_request) -> Result<wire::$read_reply, Status> {
+                Err(not_scripted())
             })*
 
-            $(fn $admin(&self, _: wire::$admin_request) -> impl Future<Output = Result<wire::$admin_reply, Status>> + Send {
-                async { Err(not_scripted()) }
+            $(async fn $admin(&self, _: wire::$admin_request) -> Result<wire::$admin_reply, Status> {
+                Err(not_scripted())
             })*
 
             fn observe(&self, _: wire::ObserveRequest) -> Result<BoxStream<'static, Event>, Status> {
@@ -145,13 +170,13 @@ macro_rules! services {
             }
 
             /// When this returns, the node accepts no more connections.
-            fn closes_listener(&self) -> impl Future<Output = ()> + Send {
-                std::future::pending()
+            async fn closes_listener(&self) {
+                std::future::pending::<()>().await;
             }
         }
 
         #[tonic::async_trait]
-        impl<A: Answers> Admin for Service<A> {
+        impl Admin for Service {
             $(async fn $admin(&self, request: Request<wire::$admin_request>) -> Result<Response<wire::$admin_reply>, Status> {
                 self.0.$admin(request.into_inner()).await.map(Response::new)
             })*
@@ -171,7 +196,7 @@ macro_rules! services {
         }
 
         #[tonic::async_trait]
-        impl<A: Answers> Jobs for Service<A> {
+        impl Jobs for Service {
             $(async fn $method(&self, request: Request<wire::$request>) -> Result<Response<wire::$reply>, Status> {
                 let outcome = self.0.call(request.into_inner().into_call()).await?;
                 let reply = <wire::$request as OperationRequest>::reply(outcome);
@@ -250,8 +275,8 @@ macro_rules! services_with {
 raftdeck_shared::operations!(services_with);
 
 /// Answers the calls of a stream until it ends, in the order in which they are done.
-async fn answer_calls<A: Answers>(
-    fake: Arc<A>,
+async fn answer_calls(
+    fake: Arc<dyn Answers>,
     mut calls: Streaming<wire::CallFrame>,
     frames: mpsc::Sender<Result<wire::AnswerFrame, Status>>,
 ) {
@@ -280,7 +305,7 @@ async fn answer_calls<A: Answers>(
     }
 }
 
-async fn answer<A: Answers>(fake: Arc<A>, wire::Call { number, request, .. }: wire::Call) -> wire::Answer {
+async fn answer(fake: Arc<dyn Answers>, wire::Call { number, request, .. }: wire::Call) -> wire::Answer {
     let answered = match request {
         Some(request) => fake.call(request).await,
         None => Err(Status::invalid_argument("the call has no request")),

@@ -32,6 +32,7 @@ impl Proxy {
     }
 }
 
+#[tonic::async_trait]
 impl Answers for Proxy {
     async fn call(&self, request: call::Request) -> Result<Outcome, Status> {
         let outcome = forward(&self.node, request).await;

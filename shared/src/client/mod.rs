@@ -51,6 +51,9 @@ mod not_connected;
 mod operator;
 pub mod parts;
 mod pipelines;
+#[cfg(feature = "_test-pipes")]
+#[doc(hidden)]
+pub mod pipes;
 mod reads;
 mod routes;
 mod sessions;

@@ -80,6 +80,7 @@ async fn send_events(mut node: BusyNode, events_per_s: u64, out: mpsc::Sender<Ev
     }
 }
 
+#[tonic::async_trait]
 impl Answers for Script {
     fn observe(&self, _: wire::ObserveRequest) -> Result<BoxStream<'static, Event>, Status> {
         let (out, events) = mpsc::channel(WAITING_MAX);

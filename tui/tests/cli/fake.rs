@@ -113,6 +113,7 @@ impl Scripted {
     }
 }
 
+#[tonic::async_trait]
 impl Answers for Scripted {
     async fn closes_listener(&self) {
         self.end.notified().await;

@@ -66,12 +66,20 @@ struct Script {
     request: mpsc::UnboundedSender<Request>,
     jobs: Mutex<VecDeque<wire::ClaimedJob>>,
     given: Notify,
+    /// The jobs of each claim, by its session and number. As on a node, a repeated call gets the same ones, and ends the first.
+    claimed: Mutex<BTreeMap<(u64, u64), Vec<wire::ClaimedJob>>>,
     answers_claims: watch::Sender<bool>,
+    sessions: AtomicU64,
     renewing: Mutex<Renewing>,
     settling: Mutex<VecDeque<Settling>>,
 }
 
+#[tonic::async_trait]
 impl Answers for Script {
+    async fn open_session(&self) -> Result<wire::OpenSessionReply, Status> {
+        Ok(wire::OpenSessionReply { session: self.sessions.fetch_add(1, Ordering::Relaxed), idle_ms_max: 1000 })
+    }
+
     async fn call(&self, request: call::Request) -> Result<Outcome, Status> {
         match request {
             call::Request::Claim(request) => Ok(Outcome::Claim(self.claim(request).await)),
@@ -97,9 +105,13 @@ impl Script {
 
     async fn claim(&self, request: wire::ClaimRequest) -> wire::ClaimReply {
         let (max_jobs, wait) = (request.max_jobs as usize, Duration::from_millis(request.wait_ms));
+        let call = request.session.map(|call| (call.id, call.seq)).unwrap();
         self.report(Request::Claim(request));
         let some = async {
             loop {
+                if let Some(jobs) = self.claimed.lock().unwrap().get(&call) {
+                    return jobs.clone();
+                }
                 {
                     let mut jobs = self.jobs.lock().unwrap();
                     if !jobs.is_empty() {
@@ -111,6 +123,7 @@ impl Script {
             }
         };
         let jobs = timeout(wait, some).await.unwrap_or_default();
+        self.claimed.lock().unwrap().insert(call, jobs.clone());
         drop(self.answers_claims.subscribe().wait_for(|answers| *answers).await);
         wire::ClaimReply { jobs, ..Default::default() }
     }
@@ -165,10 +178,12 @@ impl Fixture {
         settings: ExecutorSettings,
     ) -> Fixture {
         let (sender, request) = mpsc::unbounded_channel();
-        let fake = FakeNode::start(Script {
+        let fake = FakeNode::in_memory(Script {
             request: sender,
             jobs: Mutex::default(),
             given: Notify::new(),
+            claimed: Mutex::default(),
+            sessions: AtomicU64::new(1),
             answers_claims: watch::Sender::new(true),
             renewing: Mutex::new(Renewing::Grant),
             settling: Mutex::default(),
@@ -230,7 +245,7 @@ impl Fixture {
         let mut job = self.job(handler, payload);
         change(&mut job);
         self.fake.jobs.lock().unwrap().push_back(job.clone());
-        self.fake.given.notify_one();
+        self.fake.given.notify_waiters();
         job
     }
 
@@ -238,7 +253,7 @@ impl Fixture {
     pub(super) fn give_both(&mut self, one: (&str, &[u8]), two: (&str, &[u8])) {
         let jobs = [self.job(one.0, one.1), self.job(two.0, two.1)];
         self.fake.jobs.lock().unwrap().extend(jobs);
-        self.fake.given.notify_one();
+        self.fake.given.notify_waiters();
     }
 
     /// While this is off, claims wait for their answers.

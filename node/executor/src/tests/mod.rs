@@ -4,6 +4,7 @@ mod fake;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures_util::FutureExt as _;
 use raftdeck_shared::{
     cluster::{ExecutorSettings, Handler, HandlerLimits},
     wire,
@@ -55,7 +56,7 @@ async fn run_one(handler: Handler, payload: &[u8]) -> Request {
     cluster.settled().await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn built_in_handlers_do_what_their_names_say() {
     let mut cluster = Fixture::start([], settings(1, 10_000)).await;
     cluster.give("echo", b"hello", |_| {});
@@ -212,15 +213,13 @@ async fn a_job_whose_lease_was_lost_is_killed_and_not_settled() {
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lease_that_cannot_be_renewed_stops_its_job_before_the_deadline() {
     let lease = Duration::from_secs(120);
     let mut cluster = Fixture::start([], settings(1, 1000 * lease.as_secs())).await;
     cluster.renew_with(Renewing::Silence);
     cluster.give("sleep", b"600000", |_| {});
     wait_for("the job to run", WITHIN, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
-    // From here on, time passes only while all tasks wait.
-    time::pause();
     time::sleep(lease / 2).await;
     assert_eq!(cluster.executing(), 1);
     time::sleep(lease / 2 - Duration::from_millis(500)).await;
@@ -239,7 +238,7 @@ async fn a_lease_that_cannot_be_renewed_ends_its_processes_and_is_not_settled() 
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_job_whose_lease_has_ended_on_arrival_is_not_started() {
     let mut cluster = Fixture::start([], settings(1, 10_000)).await;
     cluster.give("echo", b"", |job| job.lease_ms = 0);
@@ -247,7 +246,7 @@ async fn a_job_whose_lease_has_ended_on_arrival_is_not_started() {
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_leases_are_renewed_together_until_their_jobs_end() {
     let mut cluster = Fixture::start([], settings(2, 1_200)).await;
     cluster.give_both(("sleep", b"4000"), ("sleep", b"4001"));
@@ -266,7 +265,7 @@ async fn all_leases_are_renewed_together_until_their_jobs_end() {
     assert!((4..=11).contains(&together), "{together}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_job_is_claimed_while_all_slots_are_taken() {
     let mut cluster = Fixture::start([], settings(2, 10_000)).await;
     cluster.give_both(("sleep", b"100"), ("sleep", b"60000"));
@@ -283,7 +282,7 @@ async fn no_job_is_claimed_while_all_slots_are_taken() {
     assert_eq!(cluster.executing(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_ack_is_repeated_with_the_same_token_until_it_is_answered() {
     let mut cluster = Fixture::start([], settings(1, 10_000)).await;
     cluster.settle_with([Settling::Error(Code::ResourceExhausted), Settling::Error(Code::Unknown)]);
@@ -302,7 +301,7 @@ async fn an_ack_is_repeated_with_the_same_token_until_it_is_answered() {
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_report_beyond_the_limits_becomes_a_failure_that_is_not_retried() {
     let mut cluster = Fixture::start([], settings(1, 10_000)).await;
     cluster.settle_with([Settling::Error(Code::InvalidArgument)]);
@@ -320,7 +319,7 @@ async fn a_report_beyond_the_limits_becomes_a_failure_that_is_not_retried() {
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_ack_is_repeated_only_until_the_lease_ends() {
     let mut cluster = Fixture::start([], settings(1, 1_500)).await;
     cluster.settle_with([Settling::Silence; 2]);
@@ -353,7 +352,7 @@ async fn a_stopping_node_ends_its_programs_and_returns_their_jobs() {
     assert_eq!(cluster.executing(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stopping_node_returns_a_job_only_when_its_own_claim_cannot_get_it() {
     let mut cluster = Fixture::start([], settings(2, 10_000)).await;
     let job = cluster.give("sleep", b"60000", |_| {});
@@ -367,7 +366,7 @@ async fn a_stopping_node_returns_a_job_only_when_its_own_claim_cannot_get_it() {
     cluster.stopped().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
     let mut cluster = Fixture::start([], settings(1, 10_000)).await;
     cluster.settle_with([Settling::Silence; 10]);
@@ -376,27 +375,50 @@ async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
     cluster.settled().await;
     cluster.give("sleep", b"60000", |_| {});
     wait_for("a running job", WITHIN, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
-    // The clock then counts the timeouts of the executor, and not the speed of the machine.
-    time::pause();
     let start = Instant::now();
     cluster.stop();
     cluster.stopped().await;
     assert!(start.elapsed() < Duration::from_millis(3_500), "{:?}", start.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_claim_without_an_answer_leaves_the_whole_time_for_returning_jobs() {
     let mut cluster = Fixture::start([], settings(2, 10_000)).await;
     cluster.settle_with([Settling::Silence; 10]);
     cluster.give("sleep", b"60000", |_| {});
     while cluster.claim().await.max_jobs != 1 {}
     cluster.answer_claims(false);
-    time::pause();
     let start = Instant::now();
     cluster.stop();
     cluster.stopped().await;
     // Two seconds for the claim, during which the job ends, and two for its release.
     assert_eq!(start.elapsed().as_secs(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_at_any_step_of_a_job_costs_it_no_attempt() {
+    // The first report is accepted, loses its reply, or meets a change of the leader.
+    for error in [None, Some(Code::Unknown), Some(Code::FailedPrecondition), Some(Code::Aborted)] {
+        let mut acked = BTreeSet::new();
+        for stop_ms in (0..100).step_by(5) {
+            let mut cluster = Fixture::start([], settings(2, 10_000)).await;
+            cluster.settle_with(error.map(Settling::Error));
+            cluster.answer_claims(false);
+            cluster.give("sleep", b"20", |_| {});
+            cluster.claim().await;
+            tokio::join!(
+                time::sleep(Duration::from_millis(20)).map(|()| cluster.answer_claims(true)),
+                time::sleep(Duration::from_millis(stop_ms)).map(|()| cluster.stop()),
+            );
+            cluster.stopped().await;
+            for _ in 0..=usize::from(error.is_some()) {
+                let report = cluster.settled().await;
+                assert!(!matches!(report, Request::Fail(_)), "{error:?}, stop at {stop_ms} ms: {report:?}");
+                acked.insert(matches!(report, Request::Ack(_)));
+            }
+        }
+        assert_eq!(acked.len(), 2, "expected stops before and after the end of the job");
+    }
 }
 
 #[tokio::test]

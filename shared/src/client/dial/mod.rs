@@ -222,6 +222,10 @@ impl Dialer {
     }
 
     async fn try_once(&self, address: SocketAddr, checks_name: bool) -> Result<Connection, NotConnected> {
+        #[cfg(feature = "_test-pipes")]
+        if let Some(pipe) = super::pipes::connect(address) {
+            return Ok(Connection { stream: Box::new(pipe.map_err(|error| of_tcp(&error))?), round_trip: None });
+        }
         let started = Instant::now();
         let stream = timeout(self.dial.within, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| NotConnected::silent(self.dial.within))?;

@@ -37,6 +37,7 @@ impl Script {
     }
 }
 
+#[tonic::async_trait]
 impl Answers for Script {
     async fn status(&self, _: wire::StatusRequest) -> Result<wire::NodeStatus, Status> {
         Ok(self.snapshot.clone())
