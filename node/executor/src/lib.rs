@@ -7,6 +7,7 @@
 //! # Laws
 //!
 //! - No result is longer than the output limit: a longer one keeps its end.
+//! - A job that this machine cannot start is given back, and loses no attempt.
 //! - When an attempt ends, for whatever reason, its process group is killed and its directory is removed.
 //!
 //! # Caveats
@@ -19,6 +20,7 @@
 //! - A timeout does not end a program that has left its process group (setsid).
 
 mod builtin;
+mod failed_starts;
 mod folder;
 mod http;
 mod http_client;
@@ -102,7 +104,15 @@ impl Executor {
         let timing = file.borrow().timing;
         let handlers = watch::Sender::new(Handlers::paused());
         let worker = Worker::new(name, client, options).for_timing(&timing).following(handlers.clone());
-        let offer = Offer { file, may_claim, host, runs_jobs: concurrency > 0, handlers, unavailable };
+        let offer = Offer {
+            file,
+            may_claim,
+            host,
+            runs_jobs: concurrency > 0,
+            handlers,
+            unavailable,
+            failed_starts: Arc::default(),
+        };
         let mut again = shutdown.clone();
         // A task, so that it sees the first change as soon as the worker does.
         let hurry = tokio::spawn(async move {

@@ -7,16 +7,18 @@ use raftdeck_shared::{
     worker::{Handlers, Job, JobError, Stop},
 };
 use tokio::{
-    sync::{Notify, OnceCell, watch},
+    sync::{OnceCell, watch},
     task::spawn_blocking,
-    time::sleep,
+    time::{Instant, sleep},
 };
 use tracing::info;
 
 use crate::{
-    Unavailable, builtin, http,
+    Unavailable, builtin,
+    failed_starts::FailedStarts,
+    http,
     output::Tail,
-    process::{self, Host},
+    process::{self, Host, NotStarted},
     readiness,
 };
 
@@ -30,24 +32,24 @@ pub(super) struct Offer {
     pub(super) runs_jobs: bool,
     pub(super) handlers: watch::Sender<Handlers>,
     pub(super) unavailable: watch::Sender<Unavailable>,
+    pub(super) failed_starts: Arc<FailedStarts>,
 }
 
 impl Offer {
     pub(super) async fn keep_current(mut self) -> Infallible {
-        let check_now = Arc::new(Notify::new());
         let mut offered = None;
         loop {
             let runnable = self.runnable().await;
             let wanted = self.may_claim.borrow_and_update().then_some(runnable);
             if wanted != offered {
-                let handlers = wanted.clone().map_or_else(Handlers::paused, |all| self.assemble(all, &check_now));
+                let handlers = wanted.clone().map_or_else(Handlers::paused, |all| self.assemble(all));
                 self.handlers.send_replace(handlers);
                 offered = wanted;
             }
             tokio::select! {
-                Ok(()) = self.file.changed() => {}
+                Ok(()) = self.file.changed() => self.failed_starts.clear(),
                 Ok(()) = self.may_claim.changed() => {}
-                () = check_now.notified() => {}
+                () = self.failed_starts.changed() => {}
                 () = sleep(CHECK_INTERVAL) => {}
             }
         }
@@ -61,8 +63,15 @@ impl Offer {
         if self.runs_jobs {
             for (name, handler) in handlers.clone() {
                 if let Ok(Some(why)) = spawn_blocking(move || readiness::lack(&handler)).await {
+                    // The check explains the failure, and will see its end.
+                    self.failed_starts.forget_before(&name, Instant::now());
                     handlers.remove(&name);
                     unavailable.insert(name, why);
+                } else if let Some(failed) = self.failed_starts.of(&name) {
+                    if failed.suspends_handler() {
+                        handlers.remove(&name);
+                    }
+                    unavailable.insert(name, format!("its last start failed: {}", failed.why));
                 } else if self.unavailable.borrow().contains_key(&name) {
                     info!("handler {name} can run now");
                 }
@@ -74,26 +83,35 @@ impl Offer {
         handlers
     }
 
-    fn assemble(&self, runnable: BTreeMap<String, Handler>, check_now: &Arc<Notify>) -> Handlers {
+    fn assemble(&self, runnable: BTreeMap<String, Handler>) -> Handlers {
         let output_bytes_max = self.host.output_bytes_max;
         let mut handlers = Handlers::default();
         handlers.add("echo", move |job: Job| async move { Ok(Tail::of(&job.payload, output_bytes_max)) });
         handlers.add("fail", builtin::fail);
         handlers.add("sleep", builtin::sleep);
         for (name, handler) in runnable {
-            let shared = Arc::new((handler, Arc::clone(&self.host), OnceCell::new(), Arc::clone(check_now)));
+            let shared = Arc::new((handler, Arc::clone(&self.host), OnceCell::new(), Arc::clone(&self.failed_starts)));
             handlers.add_with_cleanup(&name, move |job| {
                 let shared = Arc::clone(&shared);
                 async move {
-                    let (handler, host, client, check_now) = &*shared;
-                    // A file may have vanished since the last check. The job is then given back, and loses no attempt.
-                    if readiness::check_files(handler).is_err() {
-                        check_now.notify_one();
-                        return Err(JobError::Stopped(Stop::Shutdown));
-                    }
-                    match &handler.url {
-                        Some(url) => http::run((handler, url), client, &job, output_bytes_max).await,
-                        None => process::run(handler, host, &job).await,
+                    let (handler, host, client, failed_starts) = &*shared;
+                    let began = Instant::now();
+                    // A file may have vanished since the last check.
+                    let started = match (readiness::check_files(handler), &handler.url) {
+                        (Err(why), _) => Err(NotStarted(why)),
+                        (Ok(()), Some(url)) => Ok(http::run((handler, url), client, &job, output_bytes_max).await),
+                        (Ok(()), None) => process::run(handler, host, &job).await,
+                    };
+                    match started {
+                        Ok(outcome) => {
+                            failed_starts.forget_before(&job.handler, began);
+                            outcome
+                        }
+                        Err(NotStarted(why)) => {
+                            failed_starts.record(&job.handler, why);
+                            // As at a shutdown, the job is given back and loses no attempt.
+                            Err(JobError::Stopped(Stop::Shutdown))
+                        }
                     }
                 }
             });

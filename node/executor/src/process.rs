@@ -19,7 +19,11 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs, io,
+    env, fs,
+    io::{
+        self,
+        ErrorKind::{ArgumentListTooLong, InvalidInput},
+    },
     os::unix::{
         fs::{DirBuilderExt as _, chown},
         process::ExitStatusExt as _,
@@ -70,6 +74,12 @@ const DRAIN_MAX: Duration = Duration::from_millis(500);
 /// Exit codes that fail a job without a retry.
 const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
 
+/// The exit code of the dynamic loader when a library is missing.
+const EXIT_NOT_LOADED: i32 = 127;
+
+/// `prlimit` runs under this name, which begins its errors and so distinguishes them from those of the program.
+const PRLIMIT_NAME: &str = "raftdeck-prlimit";
+
 /// The search path if the node was started without one.
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 
@@ -86,15 +96,62 @@ pub(super) struct Host {
     pub(super) stopping: watch::Receiver<bool>,
 }
 
+/// Why this machine could not start a job. None of the job's work was done, so another machine may try.
+#[derive(Debug)]
+pub(super) struct NotStarted(pub(super) String);
+
+/// How a process has exited.
+struct Exit {
+    status: ExitStatus,
+    stdout: Tail,
+    stderr: Tail,
+}
+
 /// Runs a program until it exits, the time limit has passed, or the job has to stop.
-pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Outcome {
+pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Outcome, NotStarted> {
+    let (mut command, scratch) = prepare(handler, host, job).map_err(NotStarted)?;
+    let program = &handler.command[0];
+    let started = match command.spawn() {
+        Ok(child) => match supervise(child, job, handler.timeout_ms, host).await {
+            Ok(exit) => check_launch(program, &exit).map(|()| outcome(exit)),
+            Err(error) => Ok(Err(error)),
+        },
+        // The variables for the job's steps are too long or invalid, so it would fail on any machine.
+        Err(error) if !job.steps.is_empty() && matches!(error.kind(), ArgumentListTooLong | InvalidInput) => {
+            Ok(Err(format!("program {program:?}: {error}").into()))
+        }
+        Err(error) => Err(NotStarted(format!("program {program:?}: {error}"))),
+    };
+    scratch.remove().await;
+    started
+}
+
+/// Finds the failures of `prlimit` and of the dynamic loader, which run in the process before the program does. An exit code
+/// alone proves nothing, because a script that has done half of its work may have the same one.
+fn check_launch(program: &str, exit: &Exit) -> Result<(), NotStarted> {
+    let Some(line) = exit.stderr.last_line().filter(|_| !exit.status.success()) else { return Ok(()) };
+    let is_of_loader = exit.status.code() == Some(EXIT_NOT_LOADED)
+        && line.starts_with(&format!("{program}: error while loading shared libraries"));
+    if is_of_loader || line.starts_with(&format!("{PRLIMIT_NAME}: ")) {
+        return Err(NotStarted(line));
+    }
+    Ok(())
+}
+
+/// Makes the directory of an attempt, and its command.
+fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratch), String> {
+    if handler.command.is_empty() {
+        return Err("the handler has no program".into());
+    }
     let argv = sandbox::command_line(handler);
-    let (program, arguments) = argv.split_first().ok_or("the handler has no program")?;
     let account = handler.user.as_deref().map(Account::find).transpose()?;
     let scratch =
         Scratch::create(&host.scratch, job, account).map_err(|error| format!("no working directory: {error}"))?;
-    let mut command = Command::new(program);
-    command.args(arguments).current_dir(handler.working_directory.as_ref().unwrap_or(&scratch.path)).process_group(0);
+    let mut command = Command::new(&argv[0]);
+    if argv != handler.command {
+        command.arg0(PRLIMIT_NAME);
+    }
+    command.args(&argv[1..]).current_dir(handler.working_directory.as_ref().unwrap_or(&scratch.path)).process_group(0);
     if let Some(Account { uid, gid }) = account {
         command.uid(uid).gid(gid);
     }
@@ -117,20 +174,11 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Outcome {
         command.env(format!("STEP_{}", step.name), String::from_utf8_lossy(&step.value).replace('\0', ""));
     }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let outcome = match command.spawn() {
-        Ok(child) => supervise(child, job, handler.timeout_ms, host).await,
-        // Retryable: another node may have the program.
-        Err(error) => match handler.working_directory.as_ref().filter(|folder| !folder.is_dir()) {
-            Some(folder) => Err(format!("working_directory {}: {error}", folder.display()).into()),
-            None => Err(format!("program {program:?}: {error}").into()),
-        },
-    };
-    scratch.remove().await;
-    outcome
+    Ok((command, scratch))
 }
 
 /// Feeds a program and reads its output until it has ended, or has to end. Then ends its process group.
-async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Outcome {
+async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
     let group = Group::led_by(&child);
     child.id().into_iter().for_each(kill_first_for_memory);
     let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Tail::new(STDERR_BYTES_MAX));
@@ -163,7 +211,7 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
     if is_terminated(status) && timeout(SIGNALLED_WITHIN, host.stopping.clone().wait_for(|stop| *stop)).await.is_ok() {
         return Err(JobError::Stopped(Stop::Shutdown));
     }
-    outcome(status, stdout, &stderr)
+    Ok(Exit { status, stdout, stderr })
 }
 
 /// Whether a program has ended by SIGTERM. A shell and the JVM report that as an exit code.
@@ -173,7 +221,7 @@ fn is_terminated(status: ExitStatus) -> bool {
 }
 
 /// The outcome that an exit status means.
-fn outcome(status: ExitStatus, stdout: Tail, stderr: &Tail) -> Outcome {
+fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
     let why = stderr.last_line().map(|line| format!(": {line}")).unwrap_or_default();
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(stdout.into_bytes()),

@@ -2,9 +2,10 @@
 
 use std::{
     env, fs,
+    io::Read as _,
     net::Ipv4Addr,
     os::unix::fs::{PermissionsExt as _, chown},
-    path::Path,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
 };
 
@@ -12,6 +13,9 @@ use hyper::Uri;
 use raftdeck_shared::{cluster::Handler, system::public_temp_dir};
 
 use crate::{http, http_client, process, sandbox};
+
+/// Linux reads this much of a script to find its interpreter.
+const SHEBANG_BYTES_MAX: u64 = 256;
 
 /// Says why every job of a handler would fail here.
 pub fn lack(handler: &Handler) -> Option<String> {
@@ -60,26 +64,50 @@ fn check_program(handler: &Handler) -> Result<(), String> {
     }
     handler.user.as_deref().map(sandbox::Account::find).transpose()?;
     let variables = process::handler_environment(handler)?;
+    let locate = |name: &str| find(name, &variables["PATH"], folder);
+    let path = locate(program)?;
+    for interpreter in interpreters(&first_line(&path).unwrap_or_default()) {
+        locate(interpreter)
+            .map_err(|why| format!("the #! line of {}: {}", path.display(), why.replace('\r', "\\r")))?;
+    }
     // With limits, the first word is the program that sets them.
-    [program, &sandbox::command_line(handler)[0]]
-        .into_iter()
-        .try_for_each(|name| find(name, &variables["PATH"], folder))
+    locate(&sandbox::command_line(handler)[0]).map(drop)
 }
 
-fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<(), String> {
+fn first_line(path: &Path) -> Option<String> {
+    let mut head = Vec::new();
+    fs::File::open(path).ok()?.take(SHEBANG_BYTES_MAX).read_to_end(&mut head).ok()?;
+    head.truncate(head.iter().position(|byte| *byte == b'\n')?);
+    String::from_utf8(head).ok()
+}
+
+/// Returns the programs that the first line of a script certainly needs: its interpreter, and the one that `env` looks up.
+fn interpreters(line: &str) -> Vec<&str> {
+    let command = line.strip_prefix("#!").unwrap_or_default();
+    let words = Vec::from_iter(command.split([' ', '\t']).filter(|word| !word.is_empty()));
+    let is_plain = |word: &str| !word.starts_with('-') && !word.contains(['=', '$', '\\', '"', '\'']);
+    match words[..] {
+        [env, "-S", program, ..] if env.ends_with("/bin/env") && is_plain(program) => vec![env, program.trim_end()],
+        [env, program, ..] if env.ends_with("/bin/env") && is_plain(program) => vec![env, program],
+        [interpreter, ..] if interpreter.starts_with('/') => vec![interpreter],
+        _ => Vec::new(),
+    }
+}
+
+fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<PathBuf, String> {
     let can_run =
         |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
     let whole = |path: &Path| if path.is_absolute() { Some(path.to_owned()) } else { Some(folder?.join(path)) };
     if !program.contains('/') {
         let found =
-            env::split_paths(search_path).filter_map(|bin| whole(&bin.join(program))).any(|path| can_run(&path));
-        return if found { Ok(()) } else { Err(format!("program {program:?} is not in PATH ({search_path})")) };
+            env::split_paths(search_path).filter_map(|bin| whole(&bin.join(program))).find(|path| can_run(path));
+        return found.ok_or_else(|| format!("program {program:?} is not in PATH ({search_path})"));
     }
     match whole(Path::new(program)) {
         None => Err(format!("program {program:?} needs an absolute path or a working_directory")),
         Some(path) if !path.exists() => Err(format!("program {} does not exist", path.display())),
         Some(path) if !can_run(&path) => Err(format!("program {} is not executable", path.display())),
-        Some(_) => Ok(()),
+        Some(path) => Ok(path),
     }
 }
 
@@ -92,4 +120,30 @@ fn check_authorities(handler: &Handler) -> Result<(), String> {
         ARE_FOUND.store(true, Ordering::Relaxed);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::proptest;
+
+    use super::*;
+
+    #[test]
+    fn only_certain_interpreters_are_named() {
+        assert_eq!(interpreters("#! /bin/sh -eu"), ["/bin/sh"]);
+        assert_eq!(interpreters("#!/bin/sh\r"), ["/bin/sh\r"]);
+        assert_eq!(interpreters("#!/usr/bin/env python3"), ["/usr/bin/env", "python3"]);
+        assert_eq!(interpreters("#!/usr/bin/env -S uv run"), ["/usr/bin/env", "uv"]);
+        assert_eq!(interpreters("#!/usr/bin/env -S PATH=/opt/bin python3"), ["/usr/bin/env"]);
+        assert!(interpreters("/bin/true").is_empty());
+    }
+
+    proptest! {
+        #[test]
+        fn an_interpreter_is_one_word_of_the_line(line in "(#!)?( |\t|/usr/bin/env|-S|/a|b|=|é){0,8}") {
+            for interpreter in interpreters(&line) {
+                assert!(line.strip_prefix("#!").unwrap().split([' ', '\t']).any(|word| word == interpreter));
+            }
+        }
+    }
 }

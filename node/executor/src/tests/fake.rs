@@ -165,6 +165,7 @@ pub(super) struct Fixture {
     fake: FakeNode<Script>,
     request: mpsc::UnboundedReceiver<Request>,
     executing: Arc<AtomicU64>,
+    pub(super) unavailable: watch::Receiver<crate::Unavailable>,
     shutdown: watch::Sender<bool>,
     run: JoinHandle<()>,
     lease_ms: u64,
@@ -206,12 +207,14 @@ impl Fixture {
             running: Arc::clone(&executing),
             unavailable: watch::Sender::default(),
         };
+        let unavailable = executor.unavailable.subscribe();
         let run = tokio::spawn(async move { executor.run(asked).await.unwrap() });
         Fixture {
             _folder: folder,
             fake,
             request,
             executing,
+            unavailable,
             shutdown,
             run,
             lease_ms: settings.lease_ms,

@@ -1,6 +1,7 @@
 //! The executor with a fake cluster, over gRPC.
 
 mod fake;
+mod starts;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,0 +1,64 @@
+//! Remembers the handlers whose last job could not be started on this machine.
+//!
+//! [`crate::readiness`] cannot predict every such failure, so only another job shows that it is over. The handler is therefore
+//! suspended for a while and then tried again, and it is reported until a job starts or the cluster file is reloaded.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use tokio::{sync::Notify, time::Instant};
+
+const SUSPENSION: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+pub(super) struct FailedStart {
+    pub(super) why: String,
+    at: Instant,
+}
+
+impl FailedStart {
+    pub(super) fn suspends_handler(&self) -> bool {
+        self.at.elapsed() < SUSPENSION
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FailedStarts {
+    by_handler: Mutex<BTreeMap<String, FailedStart>>,
+    changed: Notify,
+}
+
+impl FailedStarts {
+    pub(super) fn record(&self, handler: &str, why: String) {
+        self.lock().insert(handler.to_owned(), FailedStart { why, at: Instant::now() });
+        self.changed.notify_one();
+    }
+
+    /// Forgets a failure from before this time. A job that began earlier says nothing about a later failure.
+    pub(super) fn forget_before(&self, handler: &str, time: Instant) {
+        let mut by_handler = self.lock();
+        if by_handler.get(handler).is_some_and(|failed| failed.at <= time) {
+            by_handler.remove(handler);
+            self.changed.notify_one();
+        }
+    }
+
+    pub(super) fn clear(&self) {
+        self.lock().clear();
+    }
+
+    pub(super) fn of(&self, handler: &str) -> Option<FailedStart> {
+        self.lock().get(handler).cloned()
+    }
+
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, FailedStart>> {
+        self.by_handler.lock().expect("no holder panics")
+    }
+}

@@ -1,0 +1,68 @@
+//! Programs that cannot be started.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+
+use super::*;
+
+fn script(path: &Path, text: &str) -> Handler {
+    fs::write(path, text).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+    command(&[path.to_str().unwrap()])
+}
+
+/// A script whose interpreter is a script with a missing interpreter. No check looks that far.
+fn unstartable(folder: &Path) -> Handler {
+    script(&folder.join("inner"), &format!("#!{}/sh\necho ran", folder.display()));
+    let handler = script(&folder.join("outer"), &format!("#!{}/inner\n", folder.display()));
+    assert_eq!(crate::lack(&handler), None);
+    handler
+}
+
+#[test]
+fn a_missing_interpreter_is_found_before_any_job() {
+    let folder = tempfile::tempdir().unwrap();
+    for (text, why) in [
+        ("#!/no/venv/python\n", "/no/venv/python does not exist"),
+        ("#!/usr/bin/env no-python\n", "\"no-python\" is not in PATH"),
+        ("#!/bin/sh\r\n", "/bin/sh\\r does not exist"),
+    ] {
+        let lack = crate::lack(&script(&folder.path().join("script"), text)).unwrap();
+        assert!(lack.contains(why), "{lack}");
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "an interpreter cannot be a script")]
+async fn a_failed_start_returns_the_job_and_suspends_the_handler_until_it_works() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Fixture::start([("it", unstartable(folder.path()))], settings(1, 10_000)).await;
+    cluster.give("it", b"", |_| {});
+    assert!(matches!(cluster.settled().await, Request::Release(_)));
+    while cluster.claim().await.handlers.contains(&"it".into()) {}
+    time::pause();
+    while !cluster.claim().await.handlers.contains(&"it".into()) {}
+    time::resume();
+    assert!(cluster.unavailable.borrow()["it"].starts_with("its last start failed"));
+
+    std::os::unix::fs::symlink("/bin/sh", folder.path().join("sh")).unwrap();
+    cluster.give("it", b"", |_| {});
+    assert_eq!(result(cluster.settled().await), "ran\n");
+    wait_for("no problem", WITHIN, async || wanted(cluster.unavailable.borrow().len(), |count| *count == 0)).await;
+}
+
+#[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs prlimit")]
+async fn with_limits_a_failed_start_is_distinguished_from_a_failed_script() {
+    let folder = tempfile::tempdir().unwrap();
+    let limits = HandlerLimits { open_files: 20.try_into().ok(), ..HandlerLimits::default() };
+    assert!(matches!(run_one(Handler { limits, ..unstartable(folder.path()) }, b"").await, Request::Release(_)));
+    let failed = failure(run_one(Handler { limits, ..shell("prlimit -- /no/program") }, b"").await);
+    assert!(failed.error.starts_with("exit 127"), "{failed:?}");
+}
+
+#[tokio::test]
+async fn a_job_that_no_machine_can_start_fails() {
+    let mut cluster = Fixture::start([("it", shell("true"))], settings(1, 10_000)).await;
+    cluster.give("it", b"", |job| job.steps.push(wire::Step { name: "a\0b".into(), ..Default::default() }));
+    assert!(failure(cluster.settled().await).error.starts_with("program \"sh\""));
+}
