@@ -341,3 +341,18 @@ async fn an_observer_of_an_election_gets_every_value() {
         assert_eq!(next_version().await, version);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_member_list_marks_a_learner_until_it_votes() {
+    use raftdeck_shared::etcd::etcdserverpb::{MemberListRequest, cluster_client::ClusterClient};
+
+    let cluster = Cluster::with_etcd(1);
+    for (line, is_learner) in [("add n2 --learner", true), ("add n2", false)] {
+        cluster.run(line);
+        let listed = ClusterClient::new(connect(&cluster, 0)).member_list(MemberListRequest::default()).await.unwrap();
+        assert_eq!(
+            Vec::from_iter(listed.get_ref().members.iter().map(|member| member.is_learner)),
+            [false, is_learner]
+        );
+    }
+}

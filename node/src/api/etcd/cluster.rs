@@ -21,7 +21,9 @@ use crate::{
 };
 
 impl Store {
-    fn members(&self) -> Vec<pb::Member> {
+    async fn members(&self) -> Result<Vec<pb::Member>, Status> {
+        let learners = self.handle().query(|replica, _| replica.raft().membership().learners.clone());
+        let learners = learners.await.map_err(|_| stopped())?;
         let scheme = if self.context.cluster.tls.is_some() { "https" } else { "http" };
         let url = |address: &str| format!("{scheme}://{address}");
         let member = |known: raftdeck_shared::wire::MemberAddress| {
@@ -32,10 +34,10 @@ impl Store {
                 name: known.name,
                 peer_ur_ls: vec![url(&known.peer)],
                 client_ur_ls: vec![url(&client)],
-                is_learner: false,
+                is_learner: learners.contains_key(&NodeId(known.node)),
             }
         };
-        self.context.book.members().into_iter().map(member).collect()
+        Ok(self.context.book.members().into_iter().map(member).collect())
     }
 
     /// Returns the current revision, the hash of all keys as of `revision`, and the revision of the last compaction.
@@ -84,7 +86,7 @@ impl Cluster for Store {
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         self.admit(&request).await?;
         let header = self.header(self.revision());
-        Ok(Response::new(pb::MemberListResponse { header, members: self.members() }))
+        Ok(Response::new(pb::MemberListResponse { header, members: self.members().await? }))
     }
 }
 
