@@ -82,3 +82,20 @@ def test_a_moved_node_is_found_by_nodes_with_old_files(own_cluster: Cluster) -> 
     cluster.spawn("n1", ["--cluster", cluster.folder / "cluster.toml", "--node", "n1", "--data", cluster.folder / "n1"])
     until(lambda: cluster.status().get("can_commit"))
     assert members()[2]["peer"] == api
+
+
+@pytest.mark.parametrize("groups", ["1", "3"])
+def test_a_second_add_corrects_the_peer_address(own_cluster: Cluster, tmp_path: Path, groups: str) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--groups", groups)
+    with Cluster(tmp_path / "ports") as other:
+        free = other.up("--nodes", "1").json("members")["members"][0]
+    api, peer = free["api"], free["peer"]
+    file = edited(cluster, "[[nodes]]", f'[[nodes]]\nid = 2\napi = "{api}"\npeer = "{peer}"\njoins = true\n[[nodes]]')
+    cluster.spawn("n2", ["--cluster", file, "--node", "n2", "--data", cluster.folder / "n2"])
+    until(lambda: "is up" in (cluster.folder / "n2.log").read_text())
+
+    typo = cluster.call("add", "n2", "--api", api, "--peer", "127.0.0.1:1", "--within", "3s")
+    assert f"the cluster file of n2 says {peer}" in typo.stderr
+    assert "has not answered the leader at 127.0.0.1:1" in typo.stderr
+    assert cluster.json("add", "n2", "--api", api)["peer"] == peer
+    assert cluster.json("members")["members"][1]["peer"] == peer

@@ -15,7 +15,7 @@ use raftdeck_shared::{
     cluster::{NodeEntry, check_name},
     ids::NodeId,
     plain::plain,
-    wire::{self, AddMemberRequest, MemberRole, MembersReply, Role},
+    wire::{self, AddMemberRequest, MemberRole, MembersReply, Role, SetAddressesRequest},
 };
 use serde_json::json;
 use tonic::Code;
@@ -52,11 +52,11 @@ pub struct Add {
     /// Zone of a new local node; the replicas of a group are spread over zones
     #[arg(long, value_name = "NAME", conflicts_with = "api", value_parser = |text: &str| check_name("zone", text).map(|()| text.to_owned()))]
     zone: Option<String>,
-    /// Where other nodes reach it, if it already runs elsewhere
+    /// Where other nodes reach it [default: the address in its own cluster file]
     #[arg(long, value_name = "HOST:PORT", value_parser = address, requires = "api")]
     peer: Option<String>,
-    /// Where clients reach it
-    #[arg(long, value_name = "HOST:PORT", value_parser = address, requires = "peer")]
+    /// Where clients reach it, if it already runs elsewhere
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     api: Option<String>,
     /// Give up waiting after this long
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
@@ -125,6 +125,7 @@ impl Execute for Add {
         };
         request.learner_only |= has_groups;
         let start = Instant::now();
+        correct_addresses(&client, &members, &request).await?;
         request_join(&client, &members, &request, self.within).await.inspect_err(|error| {
             if let (Some(own), ClientError::Refused { .. } | ClientError::NotDone(_)) = (&own, error) {
                 own.undo();
@@ -152,7 +153,7 @@ impl Execute for Add {
     }
 }
 
-const NOT_LOCAL: &str = "this is not a local cluster: start the new node on its host, and name its --peer and --api";
+const NOT_LOCAL: &str = "this is not a local cluster: start the new node on its host, and name its --api";
 
 impl Add {
     /// Checks the node that answers at `--api`.
@@ -162,7 +163,7 @@ impl Add {
         members: &MembersReply,
         view: &View,
     ) -> Result<AddMemberRequest, Failure> {
-        let (peer, api) = (self.peer.clone().unwrap_or_default(), self.api.clone().unwrap_or_default());
+        let api = self.api.clone().unwrap_or_default();
         let status = one_node::status(&target.credentials, &api, one_node::READ_TIMEOUT).await;
         let status =
             status.map_err(|why| format!("no node answers at {api} ({}): start it first", one_node::why(&why)))?;
@@ -174,14 +175,25 @@ impl Add {
             let other = plain(&status.cluster_id);
             return Err(format!("{name} belongs to cluster {other}, not to cluster {cluster_id}").into());
         }
-        let is_member = members.members.iter().any(|m| m.node == status.node);
-        if !is_member && status.role() == Role::Leader {
+        let member = members.members.iter().find(|m| m.node == status.node);
+        if member.is_none() && status.role() == Role::Leader {
             let how = "its cluster file must say `joins = true` for it";
             return Err(format!("{name} leads a cluster of its own: {how}").into());
         }
         // Its other addresses are those of its own file.
         let own = status.known.iter().find(|known| known.node == status.node);
-        let wire::MemberAddress { etcd, http, .. } = own.cloned().unwrap_or_default();
+        let wire::MemberAddress { peer: own_peer, etcd, http, .. } = own.cloned().unwrap_or_default();
+        let working_peer = member.filter(|member| !is_unreached(member)).map(|member| member.peer.clone());
+        let peer = self.peer.clone().or(working_peer).unwrap_or_else(|| own_peer.clone());
+        if peer.is_empty() {
+            return Err(format!("{name} does not report its peer address: name it with --peer").into());
+        }
+        // Another address is right if it leads through a proxy or NAT.
+        if self.peer.is_some() && !own_peer.is_empty() && peer != own_peer {
+            target
+                .caller
+                .tell(&format!("warning: --peer is {peer}, but the cluster file of {name} says {}", plain(&own_peer)));
+        }
         Ok(AddMemberRequest { node: status.node, name, peer, api, learner_only: self.learner, etcd, http })
     }
 }
@@ -267,6 +279,27 @@ fn add_to_file(folder: &Folder, add: &Add, members: &MembersReply, view: &View) 
     Ok((folder, node))
 }
 
+/// Whether a member was added, but has never answered a leader.
+fn is_unreached(member: &wire::Member) -> bool {
+    member.role() == MemberRole::Learner && member.storage_id.is_empty()
+}
+
+/// Replaces the addresses of an earlier `add`, if the node has never answered there.
+async fn correct_addresses(
+    client: &Client,
+    members: &MembersReply,
+    request: &AddMemberRequest,
+) -> Result<(), ClientError> {
+    let AddMemberRequest { node, peer, api, etcd, http, .. } = request.clone();
+    let unreached = members.members.iter().find(|member| member.node == node && is_unreached(member));
+    if unreached.is_some_and(|member| member.peer != peer || member.api != api) {
+        let addresses =
+            SetAddressesRequest { node, peer: Some(peer), api: Some(api), etcd: Some(etcd), http: Some(http) };
+        client.set_addresses(addresses, CALL_WITHIN).await?;
+    }
+    Ok(())
+}
+
 /// Asks the leader to add the node, or to give a learner its vote, unless that has begun already.
 async fn request_join(
     client: &Client,
@@ -321,6 +354,13 @@ async fn joined(
         };
         if is_done {
             return Ok(Seen::Done(role(member)));
+        }
+        if is_unreached(member) && member.match_index == 0 {
+            let how = "if that address is wrong, run the command again with the right --peer";
+            return Ok(Seen::NotYet(format!(
+                "{name} has not answered the leader at {} after {after}: {how}",
+                plain(&member.peer)
+            )));
         }
         let goal = if request.learner_only { "learner" } else { "voter" };
         let progress = format!("its log is at {} of {}", member.match_index, members.last);
