@@ -4,7 +4,10 @@
 //! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
 //! applied index, is published as a [`ReplicaState`], so that they need not poll.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicU64, Ordering},
+};
 
 use bytes::Bytes;
 use raftdeck_access::Users;
@@ -140,6 +143,7 @@ pub struct Handle {
     pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
     /// The driver sets it before it answers a request.
     pub(crate) state_db: Arc<OnceLock<StateThread>>,
+    progress: Arc<AtomicU64>,
 }
 
 impl std::fmt::Debug for FromCaller {
@@ -299,6 +303,17 @@ impl Handle {
         let _ = self.peers.send(FromPeer::Gone(peer)).await; // As above.
     }
 
+    /// Counts the runs of the replica that have found no write of the log unfinished. The count stands still while the replica is
+    /// frozen or its log hangs, and while it sleeps: see [`Handle::wake`].
+    pub(crate) fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    /// Lets an idle replica run.
+    pub(crate) fn wake(&self) {
+        let _ = self.send(FromCaller::Query(Vec::new(), Box::new(|_, _| {}))); // With a full queue, it is not idle.
+    }
+
     /// Watches the state that other tasks wait for.
     #[must_use]
     pub fn replica_state(&self) -> watch::Receiver<ReplicaState> {
@@ -340,6 +355,7 @@ pub struct Inbox {
     pub(crate) users: watch::Sender<Users>,
     pub(crate) key_auth: watch::Sender<Auth>,
     pub(crate) state_db: Arc<OnceLock<StateThread>>,
+    pub(crate) progress: Arc<AtomicU64>,
 }
 
 /// A handle, and what the driver needs to serve it.
@@ -360,7 +376,21 @@ pub fn channel() -> (Handle, Inbox) {
         key_auth: key_auth_outbox,
         keys_turn: Default::default(),
         state_db: Arc::default(),
+        progress: Arc::default(),
     };
+    let progress = Arc::clone(&handle.progress);
     let state_db = Arc::clone(&handle.state_db);
-    (handle, Inbox { requests: requests_inbox, peers: peers_inbox, replica_state, revision, users, key_auth, state_db })
+    (
+        handle,
+        Inbox {
+            requests: requests_inbox,
+            peers: peers_inbox,
+            replica_state,
+            revision,
+            users,
+            key_auth,
+            state_db,
+            progress,
+        },
+    )
 }

@@ -1,6 +1,7 @@
 """Reloads, removed nodes, separate workers, and what a node owes to its terminal and its service manager."""
 
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -112,6 +113,69 @@ def test_a_node_feeds_the_watchdog_and_ends_with_its_terminal(own_cluster: Clust
         until(lambda: manager.recv(100) == b"WATCHDOG=1")
     os.close(window)
     assert cluster.children["n1"].wait(TIMEOUT) == 0
+
+
+@on_linux
+def test_a_frozen_replica_does_not_feed_the_watchdog(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--groups", "2", "--enable-faults")
+    cluster.run("down")
+    address = f"raftdeck-frozen-{os.getpid()}"
+    signs: list[bytes] = []
+
+    def count_signs() -> int:
+        while select.select([manager], [], [], 0)[0]:
+            signs.append(manager.recv(100))
+        return signs.count(b"WATCHDOG=1")
+
+    def count_warnings() -> int:
+        count_signs()
+        return (cluster.folder / "n1.log").read_text().count("makes no progress")
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{address}")
+        variables = ["env", f"NOTIFY_SOCKET=@{address}", "WATCHDOG_USEC=4000000"]
+        cluster.spawn("n1", node_words(cluster, "n1"), wrapper=variables)
+        until(lambda: count_signs() >= 2)
+        cluster.run("freeze", "n1", "--for", "5m")
+        warnings = count_warnings()
+        until(lambda: count_warnings() > warnings)
+        before = count_signs()
+        until(lambda: count_warnings() > warnings + 2)
+        assert count_signs() == before
+        cluster.run("heal")
+        until(lambda: count_signs() > before)
+
+
+@on_linux
+@pytest.mark.parametrize("kind", ["node", "worker"])
+def test_the_reload_of_a_unit_reports_what_the_process_did(own_cluster: Cluster, kind: str) -> None:
+    cluster = own_cluster.up("--nodes", "1")
+    file = cluster.folder / "cluster.toml"
+    pid = cluster.status()["nodes"][0]["pid"]
+    if kind == "worker":
+        cluster.spawn("w", ["worker", "--cluster", file, "--data", cluster.folder / "w"])
+        until(lambda: cluster.json("workers")["workers"])
+        pid = cluster.children["w"].pid
+    command = [BIN / "raftdeck-node", "reload", "--or-signal", str(pid)]
+    original = file.read_text()
+    file.write_text(original.replace('cluster_id = "', 'cluster_id = "other'))
+    refused = subprocess.run(command, capture_output=True, text=True)
+    file.write_text(f"{original}\n[handlers.new]\ncommand = ['cat']\n")
+    assert refused.returncode == 1
+    assert "cluster_id is" in refused.stderr
+    assert subprocess.check_output(command, text=True) == "reloaded; handlers added: new\n"
+
+
+def test_a_limited_worker_runs_the_jobs_that_need_its_labels(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--tls")
+    cluster.run("cert", "client", "worker", "--role", "worker")
+    cluster.run("user", "set", "worker", "--role", "worker", "--key-prefix", "worker/")
+    file = cluster.folder / "cluster.toml"
+    cluster.spawn("w", ["worker", "--cluster", file, "--data", cluster.folder / "w", "--label", "gpu=2,ssd"])
+    for label in ("gpu", "ssd"):
+        assert cluster.json("submit", "echo", "--needs", label, "--wait")["state"] == "completed"
+    as_worker = ["--cert", cluster.folder / "certs/client.worker.crt"]
+    assert cluster.call(*as_worker, "keys", "put", "shop/key", "x").returncode == 1
 
 
 @on_linux

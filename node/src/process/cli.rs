@@ -20,6 +20,7 @@ use super::{
     health_check, init,
     log::{Log, LogOptions},
     node::{self, NodeError, Options},
+    reload_socket::Reload,
     signals,
     worker::Worker,
 };
@@ -52,6 +53,8 @@ enum Tool {
     },
     /// Check the health of a running node. Exit with 1 if it does not answer or has no leader
     Health(Which),
+    /// Reload a node or worker on this Linux machine. Exit with 1 if it refuses its files
+    Reload(Reload),
     /// Run the handlers of a cluster file in a separate worker process
     Worker(Worker),
 }
@@ -144,6 +147,7 @@ pub async fn main() {
             check::run(&file, node.as_deref(), missing)
         }
         Some(Tool::Health(which)) => health(&which, &given).await,
+        Some(Tool::Reload(reload)) => reload.run().await,
         Some(Tool::Worker(worker)) => run_daemon(&worker.log, worker.run()).await,
         None => {
             let run = Run::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

@@ -8,6 +8,7 @@ mod log;
 mod log_sink;
 pub mod node;
 pub(crate) mod planned_stop;
+mod reload_socket;
 mod removal;
 mod retention_scope;
 pub(crate) mod service_manager;

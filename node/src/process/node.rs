@@ -46,7 +46,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tracing::{Instrument as _, Span, debug, info, info_span, warn};
 
-use super::{planned_stop, removal, retention_scope, service_manager, tab};
+use super::{planned_stop, reload_socket, removal, retention_scope, service_manager, tab};
 use crate::{
     access::{Gate, Tls, audit_log::Audit},
     api::{self, GroupParts, StateDb, etcd},
@@ -124,7 +124,6 @@ pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, 
 async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), NodeError> {
     let started = Instant::now();
     let Options { cluster, node, data, source } = options;
-    tokio::spawn(service_manager::feed_watchdog());
     if let Some(handler) = raftdeck_executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
         return Err(NodeError::HandlerLimits(handler.to_owned()));
     }
@@ -266,6 +265,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let (allow_claims, may_claim) = watch::channel(false);
     tokio::spawn(removal::follow(Arc::clone(&context), allow_claims));
     tokio::spawn(Arc::clone(&context.reloader).follow_signals());
+    reload_socket::listen(Arc::clone(&context.reloader));
+    tokio::spawn(service_manager::feed_watchdog(Arc::clone(&handles)));
     let executor = Executor {
         name: node.name.clone(),
         labels: node.labels.clone(),

@@ -15,7 +15,7 @@ use raftdeck_shared::system;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::handle::ReplicaState;
+use crate::handle::{Handle, ReplicaState};
 
 /// Reports that the node is ready, and from then on which node leads.
 pub(crate) async fn report(mut replica_state: watch::Receiver<ReplicaState>, book: Arc<AddressBook>) {
@@ -39,17 +39,29 @@ pub(crate) fn stopping(timeout: Duration) {
     notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}", timeout.as_micros()));
 }
 
-/// With `WatchdogSec`, shows that the threads which serve still run. A lost quorum does not count, because a restart cannot mend it.
-pub(crate) async fn feed_watchdog() {
+/// With `WatchdogSec`, shows that the threads which serve still run, and that each of these replicas makes
+/// [progress](Handle::progress). A lost quorum does not count, because a restart cannot mend it.
+pub(crate) async fn feed_watchdog(replicas: Arc<[Handle]>) {
     const SIGNS_PER_TIMEOUT: u32 = 4;
     let number = |name: &str| env::var(name).ok()?.parse::<u64>().ok();
     let Some(timeout_us @ 1..) = number("WATCHDOG_USEC") else { return };
     if number("WATCHDOG_PID").is_some_and(|pid| pid != u64::from(std::process::id())) {
         return;
     }
+    let interval = Duration::from_micros(timeout_us) / SIGNS_PER_TIMEOUT;
     loop {
         notify("WATCHDOG=1");
-        tokio::time::sleep(Duration::from_micros(timeout_us) / SIGNS_PER_TIMEOUT).await;
+        let before = Vec::from_iter(replicas.iter().map(Handle::progress));
+        loop {
+            replicas.iter().for_each(Handle::wake);
+            tokio::time::sleep(interval).await;
+            let stalled = replicas.iter().zip(&before).position(|(replica, before)| replica.progress() == *before);
+            let Some(position) = stalled else { break };
+            warn!(
+                "the replica of group {} makes no progress; if that lasts, the watchdog restarts this node",
+                position + 1
+            );
+        }
     }
 }
 

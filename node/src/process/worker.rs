@@ -1,7 +1,6 @@
 //! `raftdeck-node worker`: the executor alone, with the credentials of a worker.
 
 use std::{
-    collections::BTreeMap,
     env,
     fs::{self, File, TryLockError},
     path::{Path, PathBuf},
@@ -21,13 +20,16 @@ use raftdeck_shared::{
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 use tracing::{info, warn};
 
-use super::{log::LogOptions, service_manager, signals};
+use super::{log::LogOptions, reload_socket, service_manager, signals};
 use crate::reload::{FileSource, Reloader};
 
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Time to give jobs back after the drain.
 const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The names of labels, each with its limit.
+type Labels = Vec<(String, u32)>;
 
 #[derive(Debug, Args)]
 pub(super) struct Worker {
@@ -46,6 +48,9 @@ pub(super) struct Worker {
     /// Run at most this many jobs at a time
     #[arg(long, env = "RAFTDECK_WORKER_CONCURRENCY", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1024))]
     concurrency: u32,
+    /// Also run jobs that need this label, at most N at a time; without N or with 0, there is no limit
+    #[arg(long = "label", env = "RAFTDECK_WORKER_LABELS", value_name = "NAME[=N],..", value_parser = labels)]
+    labels: Vec<Labels>,
     #[command(flatten)]
     pub(super) log: LogOptions,
 }
@@ -63,7 +68,7 @@ impl Worker {
         let client = Client::with_credentials(credentials, file.nodes.iter().map(|node| node.api.to_string()))?;
         let executor = Executor {
             name: name.clone(),
-            labels: BTreeMap::new(),
+            labels: self.labels.iter().flatten().cloned().collect(),
             registers: true,
             client: Arc::new(client),
             settings: ExecutorSettings { concurrency: self.concurrency, ..file.executor },
@@ -74,9 +79,11 @@ impl Worker {
             unavailable: watch::Sender::default(),
         };
         tokio::spawn(log_unavailable(executor.unavailable.subscribe()));
-        tokio::spawn(Reloader::new(source, current, None).follow_signals());
+        let reloader = Reloader::new(source, current, None);
+        reload_socket::listen(Arc::clone(&reloader));
+        tokio::spawn(reloader.follow_signals());
         tokio::spawn(announce_stop(stop.clone(), Duration::from_millis(file.executor.drain_ms)));
-        tokio::spawn(service_manager::feed_watchdog());
+        tokio::spawn(service_manager::feed_watchdog(Arc::default()));
         service_manager::notify("READY=1");
         info!("worker {name} is up: {} jobs at a time, pid {}", self.concurrency, std::process::id());
         Ok(executor.run(stop).await?)
@@ -101,6 +108,19 @@ impl Worker {
         tokio::spawn(renew(credentials.clone(), files, reloads));
         Ok(credentials)
     }
+}
+
+/// Parses a list such as `gpu=2,ssd`. An empty one, as from an unset variable, has no labels.
+fn labels(list: &str) -> Result<Labels, String> {
+    let label = |item: &str| {
+        let (name, limit) = item.split_once('=').unwrap_or((item, "0"));
+        check_name("label", name)?;
+        let limit = limit
+            .parse()
+            .map_err(|_| format!("label {name}: expected a limit from 0 to {}, got {limit:?}", u32::MAX))?;
+        Ok((name.to_owned(), limit))
+    };
+    list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(label).collect()
 }
 
 /// A node on the same machine may be named after the host.

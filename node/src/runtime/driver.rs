@@ -4,7 +4,11 @@
 //! ticks, peers, requests, finished tasks ──> Scheduler::run ──> disk, transport, callers, observers
 //! ```
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::ready, stream::FuturesUnordered};
 use raftdeck_host::{clock::wall_ms, faults::Faults};
@@ -125,6 +129,9 @@ impl Driver {
                 Some(request) = self.inbox.requests.recv() => self.take(request),
                 // Other tasks get the thread between two pieces of long work.
                 () = async { if is_applying { yield_now().await } }, if self.scheduler.has_work() => {}
+            }
+            if self.log_task.is_empty() {
+                self.inbox.progress.fetch_add(1, Ordering::Relaxed);
             }
             self.take_ticks(&mut ticks);
             self.take_messages();
