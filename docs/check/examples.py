@@ -20,9 +20,9 @@ import blocks
 import pages
 import repository
 from blocks import Block, Step
-from programs import Programs, free_etcd_ports
+from programs import TIMING, Failure, Programs, free_etcd_ports
 
-PAGES_AT_A_TIME = 2
+PAGES_AT_A_TIME = 3
 PAGE_WITHIN_S = 120
 
 # The pages have the usual ports of etcd, which may be in use.
@@ -50,11 +50,11 @@ def runnable(page: str) -> Iterator[Block]:
     text = repository.read(page)
     has_python_packages = all(importlib.util.find_spec(name) for name in ("raftdeck", "pytest"))
     if re.search(r"<!-- file: \w+\.py -->", text) and not has_python_packages:
-        print(f"{page}: not run, because this Python lacks the package raftdeck or pytest")
+        print(f"skipped: {page}, because this Python lacks the package raftdeck or pytest")
         return
     for block in blocks.parse(text):
         if any(step.command.startswith("etcdctl ") for step in block.steps) and not shutil.which("etcdctl"):
-            print(f"{page}: a block is not run, because etcdctl is not installed")
+            print(f"skipped: a block of {page}, because etcdctl is not installed")
         elif "not run" not in block.options:
             yield block
 
@@ -96,7 +96,7 @@ def run(programs: Programs, home: Path, commands: list[str]) -> tuple[str | None
         shell = subprocess.Popen(
             ["bash", "-c", script(commands)],
             cwd=home,
-            env=programs.environment(home),
+            env=programs.environment(home) | TIMING,
             stdin=subprocess.DEVNULL,
             stdout=transcript,
             stderr=transcript,
@@ -137,10 +137,19 @@ def mistakes(programs: Programs, page: str) -> list[str]:
     commands = [shell_command(block, step) for block in written for step in block.steps]
     if not commands:
         return []
-    with programs.home() as home:
-        for folder in COPIED:
-            shutil.copytree(repository.ROOT / folder, home / folder)
-        failure, transcript = run(programs, home, commands)
+    try:
+        with programs.home() as home:
+            if found := mistakes_in(home, programs, page, written, commands):
+                raise Failure("\n".join(found))
+    except Failure as failure:
+        return [str(failure)]
+    return []
+
+
+def mistakes_in(home: Path, programs: Programs, page: str, written: list[Block], commands: list[str]) -> list[str]:
+    for folder in COPIED:
+        shutil.copytree(repository.ROOT / folder, home / folder)
+    failure, transcript = run(programs, home, commands)
     parts = transcript.replace(str(home), "~").split(f"\n{BEFORE_COMMAND}\n")
     if failure:
         return [f"{page}: this command {failure}:\n{parts[-1]}"]

@@ -2,6 +2,7 @@
 
 import os
 import random
+import shutil
 import socket
 import subprocess
 import sys
@@ -17,6 +18,14 @@ T = TypeVar("T")
 
 WITHIN_S = 30
 PAUSE_S = 0.1
+
+# The timing of the tests: see node/test-support/src/cluster.rs.
+TIMING = {
+    "RAFTDECK_TIMING_TICK_MS": "50",
+    "RAFTDECK_TIMING_HEARTBEAT_MS": "200",
+    "RAFTDECK_TIMING_ELECTION_MIN_MS": "1000",
+    "RAFTDECK_TIMING_ELECTION_MAX_MS": "1800",
+}
 
 # Below the ports that `up` picks by itself, and those that the kernel gives to outgoing connections.
 PORTS = range(16_000, 16_900)
@@ -58,14 +67,16 @@ class Programs:
 
     @contextmanager
     def home(self) -> Iterator[Path]:
-        """Makes an empty folder. Afterwards, stops the clusters that were started in it, and deletes it."""
-        with tempfile.TemporaryDirectory(prefix="raftdeck-docs-") as name:
-            home = Path(name)
-            try:
-                yield home
-            finally:
-                for cluster in {pid.parents[1] for pid in home.glob("**/pid")}:
-                    self.run(home, "raftdeck", "--dir", str(cluster), "down", "--now")
+        """Makes an empty folder. Afterwards, stops the clusters in it, and deletes it unless the check has raised."""
+        home = Path(tempfile.mkdtemp(prefix="raftdeck-docs-"))
+        try:
+            yield home
+        except Failure as failure:
+            raise Failure(f"{failure}\nthe files are kept in {home}") from failure
+        finally:
+            for cluster in {pid.parents[1] for pid in home.glob("**/pid")}:
+                self.run(home, "raftdeck", "--dir", str(cluster), "down", "--now")
+        shutil.rmtree(home)
 
 
 def free_etcd_ports(nodes: int) -> list[int]:

@@ -114,7 +114,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
 
 def check(programs: Programs) -> Iterator[str]:
     if not shutil.which("tmux"):
-        print(f"{PAGE}: not run, because tmux is not installed")
+        print(f"skipped: {PAGE}, because tmux is not installed")
         return
     with opened(programs) as terminal:
         reached = list(follow(terminal))

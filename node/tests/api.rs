@@ -13,10 +13,10 @@ use raftdeck_shared::{
     wire::{self, JobState, ObserveEvent, admin_client::AdminClient, fault_spec, observe_event::Event},
 };
 use raftdeck_test_support::{
+    folder::TestFolder,
     ports::Ports,
     wait::{wait_for, wanted},
 };
-use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::{Code, Streaming};
 
@@ -27,14 +27,14 @@ struct Node {
     api: SocketAddr,
     stop: watch::Sender<bool>,
     task: JoinHandle<Result<(), NodeError>>,
-    _data: TempDir,
+    _data: TestFolder,
     _ports: Ports,
 }
 
 impl Node {
     /// Starts a node and waits until it answers.
     async fn start(concurrency: u32) -> Node {
-        let (data, ports) = (tempfile::tempdir().unwrap(), Ports::reserve());
+        let (data, ports) = (TestFolder::in_memory(), Ports::reserve());
         let node = ports.node(1);
         let cluster = ClusterFile {
             cluster_id: "test".into(),

@@ -44,7 +44,7 @@ impl Drop for Mount {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     let Some(disk) = Mount::new("size=180m") else {
-        eprintln!("skipped: no file system can be mounted here");
+        raftdeck_test_support::report::skip("no file system can be mounted here");
         return;
     };
     fs::create_dir(disk.path().join("n1")).unwrap();

@@ -5,15 +5,15 @@ use std::time::Duration;
 use raftdeck_node::process::node::{self, NodeError, Options};
 use raftdeck_shared::{
     client::{Channel, Client, LEADER_HEADER, MEMBERS_HEADER, channel},
-    cluster::{ClusterFile, ExecutorSettings, NodeEntry, Timing},
+    cluster::{ClusterFile, ExecutorSettings, NodeEntry},
     ids::JobId,
     wire::{self, MemberRole, admin_client::AdminClient, fault_spec, jobs_client::JobsClient},
 };
 use raftdeck_test_support::{
+    folder::TestFolder,
     ports::Ports,
     wait::{self, Seen, wait_for, wanted},
 };
-use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::{Code, Status};
 
@@ -23,7 +23,7 @@ struct Node {
     entry: NodeEntry,
     stop: watch::Sender<bool>,
     task: JoinHandle<Result<(), NodeError>>,
-    _data: TempDir,
+    _data: TestFolder,
 }
 
 /// The first node of a cluster, and one that joins it.
@@ -38,12 +38,12 @@ impl Node {
             cluster_id: "test".into(),
             enable_faults: true,
             // A transfer of leadership has one election timeout, also on a busy machine.
-            timing: Timing { election_min_ms: 1000, election_max_ms: 1500, ..Timing::default() },
+            timing: raftdeck_test_support::cluster::timing(),
             executor: ExecutorSettings { concurrency: 0, ..ExecutorSettings::default() },
             nodes: file.to_vec(),
             ..ClusterFile::default()
         };
-        let data = tempfile::tempdir().unwrap();
+        let data = TestFolder::in_memory();
         let (stop, stops) = watch::channel(false);
         let options =
             Options { source: Default::default(), cluster, node: entry.clone(), data: data.path().to_owned() };

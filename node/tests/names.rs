@@ -61,7 +61,7 @@ fn can_mount() -> bool {
     tried.args(["--mount", "mount", "--bind"]).args([hosts, hosts]).stderr(Stdio::null());
     let can = tried.status().is_ok_and(|status| status.success());
     if !can {
-        eprintln!("skipped: no file can be mounted here");
+        raftdeck_test_support::report::skip("no file can be mounted here");
     }
     can
 }

@@ -44,7 +44,7 @@ fn a_cluster_file_is_checked_without_a_start() {
     fs::write(&file, format!("{text}port = 1\njoins = 2\n")).unwrap();
     let (code, _, mistakes) = call(&["check"], &file);
     let lines: Vec<&str> = mistakes.lines().map(|line| line.split(',').next().unwrap()).collect();
-    let expected = [format!("{name}:6: unknown field `port`"), format!("{name}:7: invalid type: integer `2`")];
+    let expected = [format!("{name}:11: unknown field `port`"), format!("{name}:12: invalid type: integer `2`")];
     assert_eq!((code, lines), (1, expected.iter().map(String::as_str).collect()), "{mistakes}");
     assert_eq!(call(&["check"], &home.path("missing")).0, 2);
     assert_eq!(call(&["check", "one", "two"], &file).0, 2);

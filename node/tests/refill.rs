@@ -7,7 +7,7 @@ use std::{
 };
 
 use raftdeck_shared::{
-    cluster::{ClusterFile, ExecutorSettings, LogSettings, Timing},
+    cluster::{ClusterFile, ExecutorSettings, LogSettings},
     wire::{self, NodeStatus, fault_spec::Fault},
 };
 use raftdeck_test_support::{
@@ -29,7 +29,7 @@ async fn start_nodes(nodes: usize, keep_entries: u64) -> Cluster {
             cluster_id: "refill".into(),
             enable_faults: true,
             // Long enough that a busy machine causes no election.
-            timing: Timing { election_min_ms: 1000, election_max_ms: 1500, ..Default::default() },
+            timing: raftdeck_test_support::cluster::timing(),
             log: LogSettings { keep_entries, keep_bytes: 1 << 20 },
             executor: ExecutorSettings { concurrency: 0, ..Default::default() },
             nodes: (1..=nodes as u16).map(|id| ports.node(id)).collect(),
@@ -44,7 +44,7 @@ async fn start_nodes(nodes: usize, keep_entries: u64) -> Cluster {
 
 /// The place of the leader.
 async fn leader_of(cluster: &Cluster) -> usize {
-    cluster.leader().await.expect("a node leads").node as usize - 1
+    cluster.wait_for_leader().await.node as usize - 1
 }
 
 async fn until(cluster: &Cluster, node: usize, what: &str, condition: impl Fn(&NodeStatus) -> bool) -> NodeStatus {
@@ -156,7 +156,7 @@ async fn corrupt_first_payload(cluster: &mut Cluster) -> usize {
     cluster.spawn(leader);
     wait_for("that node as the leader", WITHIN, async || {
         let _ = client.transfer_leadership(leader as u64 + 1, WITHIN).await;
-        wanted(cluster.leader().await.map(|status| status.node), |node| *node == Some(leader as u64 + 1))
+        wanted(cluster.wait_for_leader().await.node, |node| *node == leader as u64 + 1)
     })
     .await;
     leader

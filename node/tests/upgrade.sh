@@ -8,8 +8,9 @@ work=$(mktemp -d)
 export RAFTDECK_NODE_PROGRAM=$work/raftdeck-node
 raftdeck() { "$(dirname "$new")/raftdeck" --dir "$work/cluster" "$@"; }
 finish() {
+    local status=$?
     raftdeck down >/dev/null 2>&1 || true
-    rm -rf "$work"
+    if [ $status = 0 ]; then rm -rf "$work"; else echo "the files are kept in $work"; fi
 }
 trap finish EXIT
 

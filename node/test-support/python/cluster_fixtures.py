@@ -1,11 +1,24 @@
 """The plugin that gives tests under pytest their clusters. `.pytest.ini` loads it."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from local_cluster import Cluster
+
+TAIL_LINES = 30
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the ends of the nodes' logs to the report of a failed test. Pytest keeps its folder."""
+    report = yield
+    if report.failed:
+        clusters = [value for value in getattr(item, "funcargs", {}).values() if isinstance(value, Cluster)]
+        for log in sorted({log for cluster in clusters for log in cluster.folder.rglob("*.log")}):
+            report.sections.append((str(log), "\n".join(log.read_text(errors="replace").splitlines()[-TAIL_LINES:])))
+    return report
 
 
 @pytest.fixture(scope="module")

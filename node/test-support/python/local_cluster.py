@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -27,6 +28,10 @@ BIN = Path(os.environ.get("RAFTDECK_BIN", ROOT / "target/debug")).resolve()
 TIMEOUT = 60.0
 POLL_PAUSE = 0.05
 LEADER_DOWNTIME = 1.0
+
+# The same as `timing()` of the Rust tests. Unoptimized nodes on a busy machine would miss the default timeouts.
+TIMING = {"tick_ms": 50, "heartbeat_ms": 200, "election_min_ms": 1000, "election_max_ms": 1800}
+TIMING_VARIABLES = {f"RAFTDECK_TIMING_{name.upper()}": str(value) for name, value in TIMING.items()}
 
 
 def until(probe: Callable[[], T | None], timeout: float = TIMEOUT) -> T:
@@ -61,14 +66,16 @@ class Cluster:
     def command(self, *words: Word) -> list[Word]:
         return [*self.wrapper, self.programs / "raftdeck", *self.target, *words]
 
-    def call(self, *words: Word) -> subprocess.CompletedProcess[str]:
+    def call(self, *words: Word, env: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
         """Runs a command that may fail."""
         command = self.command(*words)
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=2 * TIMEOUT)
+        return subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=2 * TIMEOUT, env=env
+        )
 
-    def run(self, *words: Word) -> str:
+    def run(self, *words: Word, env: dict[str, str] | None = None) -> str:
         """Runs a command that must succeed, and returns its output."""
-        done = self.call(*words)
+        done = self.call(*words, env=env)
         assert done.returncode == 0, done
         return done.stdout
 
@@ -76,8 +83,15 @@ class Cluster:
         return json.loads(self.run("--json", *words))
 
     def up(self, *options: Word) -> Self:
-        """Starts the nodes that are down, and waits for a leader."""
-        self.run("up", "--bg", *options)
+        """Starts the nodes that are down, and waits for a leader. A new cluster gets `TIMING`."""
+        file = self.folder / "cluster.toml"
+        if file.exists():
+            self.run("up", "--bg", *options)
+            return self
+        # The file does not exist before the nodes start, so they get its timing from their environment.
+        self.run("up", "--bg", *options, env={**os.environ, **TIMING_VARIABLES})
+        for name, value in TIMING.items():
+            file.write_text(re.sub(rf"{name} = \d+", f"{name} = {value}", file.read_text()))
         return self
 
     def spawn(self, name: str, words: Sequence[Word], wrapper: Sequence[Word] = (), cwd: Word | None = None) -> None:

@@ -14,14 +14,15 @@ use std::{
 use raftdeck_shared::{
     certificate::Files,
     client::{self, Channel, Client, Credentials, channel},
-    cluster::ClusterFile,
+    cluster::{ClusterFile, Timing},
     system,
     wire::{self, NodeStatus, admin_client::AdminClient, jobs_client::JobsClient},
 };
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::{
+    admission,
+    folder::TestFolder,
     ports::Ports,
     wait::{Seen, WITHIN, block_for, wait_for, wanted},
 };
@@ -29,12 +30,31 @@ use crate::{
 /// A node that does not answer in this time counts as down.
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
 
+/// The timing of all tests that are not about timing. Unoptimized nodes on a busy machine would miss the default timeouts, and at
+/// the default tick, each idle one takes almost a tenth of a core. Followers notice a killed leader without waiting for a timeout.
+pub fn timing() -> Timing {
+    Timing { tick_ms: 50, heartbeat_ms: 200, election_min_ms: 1000, election_max_ms: 1800, ..Timing::default() }
+}
+
+fn timing_settings(timing: Timing) -> [(&'static str, u64); 4] {
+    [
+        ("tick_ms", timing.tick_ms),
+        ("heartbeat_ms", timing.heartbeat_ms),
+        ("election_min_ms", timing.election_min_ms),
+        ("election_max_ms", timing.election_max_ms),
+    ]
+}
+
+fn timing_table(timing: Timing) -> String {
+    format!("[timing]\n{}", timing_settings(timing).map(|(name, ms)| format!("{name} = {ms}\n")).concat())
+}
+
 /// A cluster whose nodes are stopped when it is dropped.
 #[derive(Debug)]
 pub struct Cluster {
     pub file: ClusterFile,
     pub ports: Ports,
-    dir: TempDir,
+    dir: TestFolder,
     /// The nodes that the test has started itself, with their places.
     children: Vec<(usize, Child)>,
     /// Whether the command line may have started nodes.
@@ -70,16 +90,20 @@ impl Cluster {
         Cluster {
             file: ClusterFile::default(),
             ports: Ports::reserve(),
-            dir: tempfile::tempdir().unwrap(),
+            dir: TestFolder::in_memory(),
             children: Vec::new(),
             has_had_commands: AtomicBool::new(false),
         }
     }
 
-    /// A folder with this cluster file. No node runs yet.
+    /// A folder with this cluster file, which gets [`timing`] unless it has that table. No node runs yet.
     pub fn of_file(text: impl FnOnce(&Ports) -> String) -> Cluster {
         let mut cluster = Cluster::empty();
-        fs::write(cluster.path("cluster.toml"), text(&cluster.ports)).unwrap();
+        let mut text = text(&cluster.ports);
+        if !text.contains("[timing]") {
+            text = text.replacen("[[nodes]]", &format!("{}[[nodes]]", timing_table(timing())), 1);
+        }
+        fs::write(cluster.path("cluster.toml"), text).unwrap();
         cluster.reload();
         cluster
     }
@@ -87,6 +111,15 @@ impl Cluster {
     /// Reads the cluster file again after nodes were added or removed.
     pub fn reload(&mut self) {
         self.file = ClusterFile::load(&self.path("cluster.toml")).unwrap();
+        admission::with_nodes(self.file.nodes.len(), self.file.groups.count);
+    }
+
+    /// Reads a cluster file that the command line has written, and replaces its default timing by [`timing`].
+    pub fn adopt_file(&mut self) {
+        let path = self.path("cluster.toml");
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, text.replace(&timing_table(Timing::default()), &timing_table(timing()))).unwrap();
+        self.reload();
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -101,13 +134,13 @@ impl Cluster {
 
 /// The command line.
 impl Cluster {
-    /// Starts nodes with these additional settings (TOML), and waits for a leader. Leases are short, unless the settings have
+    /// Starts nodes with these additional settings (TOML), and waits for a leader. Leases are long, unless the settings have
     /// a table `executor`.
     pub fn start(nodes: u16, settings: &str) -> Cluster {
         let cluster = Cluster::of_file(|ports| {
             let mut text = String::from("cluster_id = \"test\"\nenable_faults = true\n");
             if !settings.contains("[executor]") {
-                text += "[executor]\nlease_ms = 1500\n";
+                text += "[executor]\nlease_ms = 30000\n";
             }
             for id in 1..=nodes {
                 let (api, peer, metrics) = (ports.api(id), ports.peer(id), ports.metrics(id));
@@ -144,8 +177,19 @@ impl Cluster {
     }
 
     fn created_with(mut self, options: &str) -> Cluster {
-        self.run(&format!("up --bg --base-port {} {options}", self.ports.base()));
-        self.reload();
+        let line = format!("up --bg --base-port {} {options}", self.ports.base());
+        let words = Vec::from_iter(line.split(' '));
+        let number = |option: &str| words.windows(2).find(|pair| pair[0] == option)?[1].parse().ok();
+        admission::with_nodes(number("--nodes").unwrap_or(5), number("--groups").unwrap_or(1));
+        // The file does not exist before the nodes start, so they get its timing from their environment.
+        let mut up = self.command(&words);
+        for (name, ms) in timing_settings(timing()) {
+            up.env(format!("RAFTDECK_TIMING_{}", name.to_uppercase()), ms.to_string());
+        }
+        let output = CallOutput::of(&up.output().unwrap());
+        assert_eq!(output.code, 0, "{line}: {output:?}");
+        self.adopt_file();
+        assert_eq!(self.file.timing, timing());
         self
     }
 
@@ -154,7 +198,7 @@ impl Cluster {
         let mut cluster = Cluster::empty();
         let (backup, handlers) = (backup.to_str().unwrap(), handlers.to_str().unwrap());
         let output = cluster.call(&["restore", backup, "--handlers", handlers, "--json"]).json();
-        cluster.reload();
+        cluster.adopt_file();
         cluster.up();
         (cluster, output)
     }
@@ -269,8 +313,8 @@ impl Cluster {
         self.admin(place).status(wire::StatusRequest::default()).await.map(tonic::Response::into_inner)
     }
 
-    /// The status of every node that can be reached.
-    pub async fn statuses(&self) -> Vec<NodeStatus> {
+    /// The status of every node that answers in time. A busy one may be missing, so only waits use this.
+    async fn statuses(&self) -> Vec<NodeStatus> {
         let mut statuses = Vec::new();
         for place in 0..self.file.nodes.len() {
             if let Ok(Ok(status)) = tokio::time::timeout(STATUS_WITHIN, self.status(place)).await {
@@ -278,11 +322,6 @@ impl Cluster {
             }
         }
         statuses
-    }
-
-    /// The leader of the highest term.
-    pub async fn leader(&self) -> Option<NodeStatus> {
-        leader_in(&self.statuses().await).cloned()
     }
 
     /// Waits for a leader.
@@ -315,11 +354,19 @@ impl Cluster {
 
     /// Waits until the nodes that can be reached meet a condition.
     pub async fn statuses_until(&self, what: &str, condition: impl Fn(&[NodeStatus]) -> bool) -> Vec<NodeStatus> {
-        wait_for(what, WITHIN, async || {
-            let statuses = self.statuses().await;
-            if condition(&statuses) { Ok(statuses) } else { Err(in_short(&statuses)) }
-        })
-        .await
+        let probe =
+            |statuses: Vec<NodeStatus>| if condition(&statuses) { Ok(statuses) } else { Err(in_short(&statuses)) };
+        self.wait_on_statuses(what, WITHIN, probe).await
+    }
+
+    /// Waits until a probe makes a value of the statuses of the nodes that can be reached.
+    pub async fn wait_on_statuses<T>(
+        &self,
+        what: &str,
+        within: Duration,
+        probe: impl Fn(Vec<NodeStatus>) -> Result<T, Seen>,
+    ) -> T {
+        wait_for(what, within, async || probe(self.statuses().await)).await
     }
 
     /// Waits until all nodes have the same log, commit index and state. Each node compacts by itself, so the logs are compared from
@@ -344,17 +391,13 @@ impl Drop for Cluster {
         while let Some(&(place, _)) = self.children.first() {
             self.kill(place);
         }
-        if std::thread::panicking() {
-            for place in (0..self.file.nodes.len()).filter(|place| self.log_file(*place).exists()) {
-                eprintln!("log of {}:\n{}", self.file.nodes[place].name, self.log_of(place));
-            }
-        }
         if self.has_had_commands.load(Ordering::Relaxed) {
             self.call(&["down", "--now"]);
         }
     }
 }
 
+/// The leader of the highest term.
 fn leader_in(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     statuses.iter().filter(|status| status.role() == wire::Role::Leader).max_by_key(|status| status.term)
 }

@@ -6,12 +6,16 @@
 //! | [`cluster`] | real nodes, as processes |
 //! | [`fake`] | a node with scripted answers, over gRPC |
 //! | [`ports`] | ports that no other test gets |
-//!
-//! `cargo build --workspace` compiles this crate too. So what is slow to compile is generic: only the tests pay for it.
+//! | [`folder`] | a folder that a failed test leaves behind |
+//! | [`admission`] | limits the nodes and the load of the tests that run at a time |
+//! | [`report`] | reports a test as skipped |
 
+pub mod admission;
 pub mod cluster;
 pub mod fake;
+pub mod folder;
 pub mod ports;
+pub mod report;
 pub mod wait;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

@@ -3,7 +3,7 @@
 //! A probe returns the awaited value, or what it has [`Seen`] instead. `?` makes that of any error, and [`wanted`] of any state:
 //!
 //! ```text
-//! let leader = wait_for("term 3", WITHIN, async || wanted(cluster.leader().await?, |leader| leader.term == 3)).await;
+//! let status = wait_for("term 3", WITHIN, async || wanted(cluster.status(0).await?, |status| status.term == 3)).await;
 //! ```
 
 use std::{

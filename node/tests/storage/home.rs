@@ -10,24 +10,23 @@ use raftdeck_replica::{
     group::Command,
     storage::{Directory, Identity, Opened, StorageError},
 };
-use tempfile::TempDir;
+use raftdeck_test_support::folder::TestFolder;
 
 pub(crate) fn identity(node: u64) -> Identity {
     Identity { cluster_id: "test".into(), node: NodeId(node) }
 }
 
 /// A folder with the data directory and the id file of node n1.
-pub(crate) struct Home(pub(crate) TempDir);
+pub(crate) struct Home(pub(crate) TestFolder);
 
 impl Home {
     pub(crate) fn new() -> Home {
-        Home(tempfile::tempdir().unwrap())
+        Home(TestFolder::on_disk())
     }
 
     /// Creates the folder in memory if possible, for tests that open thousands of them.
     pub(crate) fn in_memory() -> Home {
-        let memory = std::path::Path::new("/dev/shm");
-        Home(if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap())
+        Home(TestFolder::in_memory())
     }
 
     pub(crate) fn data(&self) -> std::path::PathBuf {

@@ -104,7 +104,7 @@ fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
         let (code, stdout, _) = up();
         let line = "no terminal for tabs, and tmux is not installed: the nodes run in the background\n";
         assert_eq!((code, stdout.as_str()), (1, line));
-        return;
+        return raftdeck_test_support::report::skip("tmux is not installed");
     }
     // The second start uses the same pane.
     let home = dir.path().canonicalize().unwrap().join(".raftdeck");
@@ -164,7 +164,7 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let tmux = Server(format!("raftdeck-test-tabs-{}", std::process::id()));
     let Ok(made) = tmux.run(&["-f", "/dev/null", "new", "-d", "-n", "mine", "-P", "-F", "#{socket_path}", "cat"])
     else {
-        eprintln!("tmux is not installed: its tabs are not tested");
+        raftdeck_test_support::report::skip("tmux is not installed");
         return;
     };
     let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
@@ -256,7 +256,7 @@ fn a_node_runs_in_a_tab_of_a_zellij_that_cannot_keep_the_focus() {
 fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
     let tmux = Server(format!("raftdeck-test-literal-{}", std::process::id()));
     let Ok(made) = tmux.run(&["-f", "/dev/null", "new", "-d", "-P", "-F", "#{socket_path}", "cat"]) else {
-        eprintln!("tmux is not installed: its tabs are not tested");
+        raftdeck_test_support::report::skip("tmux is not installed");
         return;
     };
     let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());

@@ -87,7 +87,11 @@ async fn a_worker_for_one_group_works_through_any_node() {
     for _ in &made {
         let claim = claim(0, next());
         let jobs = one.claim(claim.clone()).await.unwrap().into_inner().jobs;
-        assert_eq!(two.claim(claim).await.unwrap().into_inner().jobs, jobs, "a repeated claim gets the same jobs");
+        let mut repeated = two.claim(claim).await.unwrap().into_inner().jobs;
+        // A deadline is shown in log time, so it moves when log time skips to follow the wall clock, if only by a rounded millisecond.
+        assert!(repeated[0].deadline_ms >= jobs[0].deadline_ms);
+        repeated[0].deadline_ms = jobs[0].deadline_ms;
+        assert_eq!(repeated, jobs, "a repeated claim gets the same jobs");
         leases.push(wire::LeaseRef { job: jobs[0].id, token: jobs[0].token });
     }
     leases.insert(1, wire::LeaseRef { job: made[0].id, token: 1 });
@@ -133,7 +137,7 @@ async fn a_worker_for_one_group_works_through_any_node() {
 async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_callers() {
     let cluster = start(3, 1);
     ready(&cluster).await;
-    let statuses = cluster.statuses().await;
+    let statuses = cluster.all_statuses().await;
     let other = statuses.iter().find(|status| status.groups[1].voters != [status.node]).unwrap();
     let mut plain = cluster.jobs(&other.name);
     let claim = |wait_ms| wire::ClaimRequest { queues: vec![queue(2)], ..claim(wait_ms, None) };
@@ -177,9 +181,10 @@ async fn a_claim_over_several_groups_is_served_behind_many_idle_ones() {
 }
 
 async fn claim_behind_idle_ones(queues: Vec<String>) {
+    raftdeck_test_support::admission::under_load();
     let cluster = start(3, 1);
     ready(&cluster).await;
-    let statuses = cluster.statuses().await;
+    let statuses = cluster.all_statuses().await;
     let other = statuses.iter().find(|status| status.groups[1].voters != [status.node]).unwrap();
     let claim = wire::ClaimRequest { queues, ..claim(50_000, None) };
     let idle = wire::ClaimRequest { handlers: vec!["idle".into()], ..claim.clone() };
@@ -208,6 +213,7 @@ async fn claim_behind_idle_ones(queues: Vec<String>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
+    raftdeck_test_support::admission::under_load();
     let cluster = start(1, 1);
     ready(&cluster).await;
     let claim = wire::ClaimRequest { queues: vec![queue(2), queue(3)], ..claim(50_000, None) };
@@ -236,6 +242,7 @@ async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_planned_stop_of_a_leader_leaves_no_forwarded_call_undecided() {
+    raftdeck_test_support::admission::under_load();
     let cluster = std::sync::Arc::new(start(3, 3));
     ready(&cluster).await;
     let leader = super::groups::settled(&cluster, |_| true).await[1].leader.unwrap();

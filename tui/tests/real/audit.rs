@@ -19,7 +19,7 @@ fn requests(entries: &[Value]) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_entry_outlasts_its_caller_and_its_leader() {
     // The stalled disks must cause no election.
-    let cluster = Cluster::start(3, "[timing]\nelection_min_ms = 2000\nelection_max_ms = 3000\n");
+    let cluster = Cluster::start(3, "");
     cluster.run("submit bench x --queue mail");
     cluster.run("cancel --queue mail");
     for node in &cluster.file.nodes {

@@ -9,7 +9,6 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::cluster::Cluster;
 
-const JOBS: usize = 600;
 const WITHIN: Duration = Duration::from_secs(60);
 
 fn payload(number: usize) -> Vec<u8> {
@@ -35,30 +34,39 @@ async fn work(client: &Client, count: usize) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twenty_megabytes_wait_in_a_budget_for_seventeen() {
+    backlog_waits_on_disk(2, 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "60 MB of payloads on three nodes"]
 async fn sixty_megabytes_wait_in_a_budget_for_seventeen() {
-    let timing = "[timing]\nelection_min_ms = 1000\nelection_max_ms = 2000";
-    let cluster = Cluster::start(3, &format!("{timing}\n[memory]\nbudget_mb = 64\n[cpu]\nthreads = 3\n"));
+    backlog_waits_on_disk(3, 600).await;
+}
+
+async fn backlog_waits_on_disk(nodes: u16, jobs: usize) {
+    raftdeck_test_support::admission::under_load();
+    let cluster = Cluster::start(nodes, "[memory]\nbudget_mb = 64\n[cpu]\nthreads = 3\n");
     let (client, mut ids) = (cluster.client(None), Vec::new());
-    for number in 0..JOBS {
+    for number in 0..jobs {
         let (handler, payload) = ("other".into(), payload(number).into());
         let job = NewJob { handler, payload, allow_unknown_handler: true, ..NewJob::default() };
         ids.push(JobId(client.submit(job, WITHIN).await.unwrap().id));
     }
     let stored = async |number: usize| client.get(ids[number], 0, WITHIN).await.unwrap().job.unwrap().payload;
-    assert!(stored(300).await == payload(300));
-    cluster.run(&format!("cancel {}", ids[300]));
-    cluster.run(&format!("retry {}", ids[300]));
-    let mut done = work(&client, 150).await;
+    assert!(stored(jobs / 2).await == payload(jobs / 2));
+    cluster.run(&format!("cancel {}", ids[jobs / 2]));
+    cluster.run(&format!("retry {}", ids[jobs / 2]));
+    let mut done = work(&client, jobs / 4).await;
 
     let leader = cluster.wait_for_leader().await.node;
-    cluster.run(&format!("transfer n{}", leader % 3 + 1));
-    done.extend(work(&client, 150).await);
+    cluster.run(&format!("transfer n{}", leader % u64::from(nodes) + 1));
+    done.extend(work(&client, jobs / 4).await);
     cluster.run(&format!("backup {}", cluster.path("backup").display()));
     cluster.run("down");
     cluster.up();
-    done.extend(work(&client, JOBS - 300).await);
-    assert_eq!(BTreeSet::from_iter(done), BTreeSet::from_iter(0..JOBS));
-    assert!(stored(200).await == payload(200), "a finished job keeps its payload");
+    done.extend(work(&client, jobs / 2).await);
+    assert_eq!(BTreeSet::from_iter(done), BTreeSet::from_iter(0..jobs));
+    assert!(stored(jobs / 3).await == payload(jobs / 3), "a finished job keeps its payload");
     cluster.wait_until_equal().await;
 }

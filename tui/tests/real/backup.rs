@@ -38,6 +38,7 @@ async fn job(cluster: &Cluster, id: u64) -> Job {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
+    raftdeck_test_support::admission::under_load();
     let old = Cluster::start(3, HANDLERS);
     let client = old.client(None);
     let done = old.call(&["submit", "echo", "done", "--wait", "--json"]).json()["id"].as_u64().unwrap();

@@ -48,7 +48,7 @@ fn invalid_input_gives_one_line_and_loses_no_job() {
     assert_refused(
         &output,
         1,
-        "DIR/broken.toml:8: unknown field `pear`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `http`, `listen_api`, `listen_peer`, `listen_etcd`, `listen_http`, `metrics`, `labels`, `zone`, `joins`",
+        "DIR/broken.toml:13: unknown field `pear`, expected one of `id`, `name`, `api`, `peer`, `etcd`, `http`, `listen_api`, `listen_peer`, `listen_etcd`, `listen_http`, `metrics`, `labels`, `zone`, `joins`",
     );
 
     // The log has grown by the clients' sessions; nothing else has changed.

@@ -88,7 +88,7 @@ impl Player {
 async fn the_rust_library_has_the_common_behaviours() {
     for groups in [1, 4] {
         // The jobs have one attempt, which the short leases of other tests would lose to a stall of the machine.
-        let cluster = Cluster::start(3, &format!("[executor]\nlease_ms = 30000\n[groups]\ncount = {groups}\n"));
+        let cluster = Cluster::start(3, &format!("[groups]\ncount = {groups}\n"));
         let mut player = Player { client: cluster.client(None), ids: BTreeMap::new(), as_of: String::new() };
         let table = include_str!("../../../shared/tests/behaviours.txt");
         for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

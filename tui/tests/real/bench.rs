@@ -27,7 +27,8 @@ fn is_empty(dir: &Path) -> bool {
 
 #[test]
 fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
-    let dir = tempfile::tempdir().unwrap();
+    raftdeck_test_support::admission::under_load();
+    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
     let arguments =
         ["--workload", "w1,w3", "--clients", "8", "--payload", "64", "--seconds", "1", "--limits", "--json"];
     let output = CallOutput::of(&bench(dir.path(), &arguments).output().unwrap());
@@ -64,7 +65,7 @@ fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
 
 #[test]
 fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
     let mut call =
         bench(dir.path(), &["--seconds", "600"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(call.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -87,9 +88,10 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
 
 #[test]
 fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
-    let dir = tempfile::tempdir().unwrap();
+    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
     let output = CallOutput::of(&bench(dir.path(), &["--connect", &api, "--seconds", "1", "--json"]).output().unwrap());
     assert_eq!(
         (output.code, &output.json()["errors"]),
@@ -113,7 +115,7 @@ async fn bench_does_not_count_a_job_as_lost_when_its_lease_ends() {
     let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let arguments = ["--connect", &api, "--workload", "w3", "--seconds", "1", "--handler", "load", "--json"];
-    let dir = tempfile::tempdir().unwrap();
+    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
     let call = bench(dir.path(), &arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let claim = ClaimRequest {
         worker: "silent".into(),

@@ -17,7 +17,7 @@ fn one_node() -> Cluster {
 /// Runs openssl in the folder of certificates. Returns false if it is not installed.
 fn openssl(cluster: &Cluster, line: &str) -> bool {
     let Ok(output) = Command::new("openssl").args(line.split(' ')).current_dir(cluster.path("certs")).output() else {
-        eprintln!("skipped: openssl is not installed");
+        raftdeck_test_support::report::skip("openssl is not installed");
         return false;
     };
     assert!(output.status.success(), "{line}: {output:?}");

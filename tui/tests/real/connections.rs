@@ -43,7 +43,7 @@ async fn idle_connections_keep_no_client_no_console_and_no_node_out() {
     let mut events = console.observe(ObserveRequest::default()).await.expect("a console is served").into_inner();
     assert!(events.message().await.unwrap().is_some());
 
-    let follower = cluster.statuses().await.into_iter().find(|status| status.node != leader.node).unwrap();
+    let follower = cluster.all_statuses().await.into_iter().find(|status| status.node != leader.node).unwrap();
     kill_9([follower.pid]);
     cluster.statuses_until("its end", |up| up.len() == 2).await;
     cluster.up();

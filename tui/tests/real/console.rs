@@ -177,7 +177,7 @@ async fn the_console_responds_while_nodes_fail_and_move() {
     terminal.until("three live nodes", live(3));
 
     let leader = cluster.wait_for_leader().await;
-    let follower = cluster.statuses().await.into_iter().find(|s| s.node != leader.node).unwrap();
+    let follower = cluster.all_statuses().await.into_iter().find(|s| s.node != leader.node).unwrap();
     let pid = Pid::from_raw(i32::try_from(follower.pid).unwrap()).unwrap();
     kill_process(pid, Signal::STOP).unwrap();
     terminal.until_console("the suspended node", live(2));

@@ -71,6 +71,7 @@ type Shared = Arc<Mutex<Record>>;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "runs ten nodes for a minute"]
 async fn nodes_come_and_go_under_load() {
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_options("--nodes 8 --groups 16 --replicas 3 --replace-after 5s");
     let (client, record) = (Arc::new(cluster.client(None)), Shared::default());
     let worker = tokio::spawn(worker(cluster.client(None), Arc::clone(&record)).run(std::future::pending::<()>()));

@@ -291,8 +291,7 @@ pub(super) fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcdctl_works() {
-    if Command::new("etcdctl").arg("version").output().is_err() {
-        eprintln!("skipped: etcdctl is not installed");
+    if raftdeck_test_support::report::lacks(&["etcdctl"]) {
         return;
     }
     let cluster = Cluster::with_etcd(3);

@@ -54,6 +54,7 @@ fn with_settings(settings: &str) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_a_transaction_and_a_delete_may_be_large() {
+    raftdeck_test_support::admission::under_load();
     const KEYS: usize = 70;
     let cluster = Cluster::with_etcd(1);
     let mut keys = KvClient::new(connect(&cluster, 0)).max_decoding_message_size(usize::MAX);

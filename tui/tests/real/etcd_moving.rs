@@ -10,6 +10,7 @@ use raftdeck_shared::{
         watch_request::RequestUnion,
     },
 };
+use raftdeck_test_support::report::lacks;
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster},
     wait::{WITHIN, wait_for, wanted},
@@ -21,11 +22,6 @@ use super::etcd::{address, etcdctl};
 
 /// See `node/etcd/snapshot/src/tests.rs` for what it holds.
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/etcd/snapshot/etcd-3.5.db.gz");
-
-fn lacks(programs: &[&str]) -> bool {
-    let missing = programs.iter().find(|program| Command::new(program).arg("--help").output().is_err());
-    missing.inspect(|program| eprintln!("skipped: {program} is not installed")).is_some()
-}
 
 fn sample() -> Vec<u8> {
     Command::new("gzip").args(["-dc", SAMPLE]).output().unwrap().stdout

@@ -12,7 +12,7 @@ use raftdeck_test_support::{cluster::Cluster, wait::wait_for};
 
 use super::etcd::{connect, put, read, watch};
 
-const KEYS: usize = 400;
+const KEYS_MAX: usize = 400;
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// The numbers of the protocol for a value, as the target of a comparison and of a sort.
@@ -25,7 +25,7 @@ fn key(number: usize) -> String {
 
 /// Later keys have smaller values. Every other one is too short for a row of its own.
 fn value(number: usize) -> String {
-    format!("{:05}", KEYS - number).repeat(if number.is_multiple_of(2) { 40_000 } else { 40 })
+    format!("{:05}", KEYS_MAX - number).repeat(if number.is_multiple_of(2) { 40_000 } else { 40 })
 }
 
 fn assert_whole(keys: &[KeyValue], numbers: impl IntoIterator<Item = usize>) {
@@ -34,20 +34,31 @@ fn assert_whole(keys: &[KeyValue], numbers: impl IntoIterator<Item = usize>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twenty_megabytes_of_values_live_in_a_budget_for_seventeen() {
+    values_live_on_disk(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "40 MB of values on three nodes"]
 async fn forty_megabytes_of_values_live_in_a_budget_for_seventeen() {
+    values_live_on_disk(3).await;
+}
+
+/// Writes 100 keys with 10 MB for the calls to each node, and 100 more.
+async fn values_live_on_disk(nodes: usize) {
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::of_file(|ports| {
         let node = |id| {
             let (api, peer, etcd) = (ports.api(id), ports.peer(id), ports.etcd() + id - 1);
             format!("[[nodes]]\nid = {id}\napi = '{api}'\npeer = '{peer}'\netcd = '127.0.0.1:{etcd}'\n")
         };
-        let settings = "[timing]\nelection_min_ms = 1000\nelection_max_ms = 2000\n[memory]\nbudget_mb = 64\n";
-        format!("cluster_id = 'test'\n{settings}{}", String::from_iter((1..=3).map(node)))
+        let settings = "[memory]\nbudget_mb = 64\n";
+        format!("cluster_id = 'test'\n{settings}{}", String::from_iter((1..=nodes as u16).map(node)))
     });
     cluster.up();
     let client = |node| KvClient::new(connect(&cluster, node)).max_decoding_message_size(usize::MAX);
     let keys = client(0);
-    for number in 0..KEYS {
+    for number in 0..100 * (nodes + 1) {
         wait_for("room for a key", WITHIN, async || Ok(keys.clone().put(put(&key(number), &value(number))).await?))
             .await;
     }
@@ -55,7 +66,7 @@ async fn forty_megabytes_of_values_live_in_a_budget_for_seventeen() {
     cluster.up();
 
     // Each node is asked, so some calls pass through a follower.
-    for node in 0..3 {
+    for node in 0..nodes {
         let (mut keys, first) = (client(node), 100 * (node + 1));
         let span = |from: usize, count: usize| RangeRequest {
             range_end: key(first + from + count).into(),
@@ -95,10 +106,10 @@ async fn forty_megabytes_of_values_live_in_a_budget_for_seventeen() {
 
     cluster.wait_until_equal().await;
     let mut hashes = Vec::new();
-    for node in 0..3 {
+    for node in 0..nodes {
         let hashed = MaintenanceClient::new(connect(&cluster, node)).hash_kv(HashKvRequest { revision: 0 }).await;
         hashes.push(hashed.unwrap().into_inner().hash);
     }
-    assert_eq!(hashes, [hashes[0]; 3]);
+    assert_eq!(hashes, vec![hashes[0]; nodes]);
     cluster.run(&format!("backup {}", cluster.path("backup").display()));
 }

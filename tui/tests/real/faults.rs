@@ -49,7 +49,7 @@ fn measured(cluster: &Cluster, kind: &str, number: &str) -> u64 {
 }
 
 async fn node(cluster: &Cluster, id: u64) -> Option<wire::NodeStatus> {
-    cluster.statuses().await.into_iter().find(|status| status.node == id)
+    cluster.status(id as usize - 1).await.ok()
 }
 
 async fn another_leader(cluster: &Cluster, old: &wire::NodeStatus) -> wire::NodeStatus {
@@ -222,7 +222,7 @@ async fn no_job_goes_to_the_worker_of_a_dead_node() {
     let follower = cluster.file.nodes.iter().find(|node| node.id.0 != leader.node).unwrap();
     cluster.call(&["kill", &follower.name, "--json"]).json();
     wait_for("the leader to notice", WITHIN, async || {
-        let peers = cluster.leader().await.ok_or("no leader")?.peers;
+        let peers = cluster.wait_for_leader().await.peers;
         wanted(peers, |peers| peers.iter().any(|peer| peer.node == follower.id.0 && peer.link() == LinkState::Down))
     })
     .await;

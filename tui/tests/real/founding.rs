@@ -50,11 +50,12 @@ fn lose_disk(cluster: &Cluster, node: &str) {
 }
 
 async fn states(cluster: &Cluster, is_done: impl Fn(&[State]) -> bool) -> Vec<State> {
-    wait_for("the states of the groups", WITHIN, async || {
-        let states = Vec::from_iter(groups::of(&cluster.statuses().await).iter().map(|group| group.state));
-        wanted(states, |states| !states.is_empty() && is_done(states))
-    })
-    .await
+    cluster
+        .wait_on_statuses("the states of the groups", WITHIN, |statuses| {
+            let states = Vec::from_iter(groups::of(&statuses).iter().map(|group| group.state));
+            wanted(states, |states| !states.is_empty() && is_done(states))
+        })
+        .await
 }
 
 #[tokio::test]
@@ -63,9 +64,12 @@ async fn new_disks_of_drained_founders_begin_no_second_copy() {
     let founders = holders(&cluster, 2).await;
     let job = submit(&cluster, 2, "old");
     founders.iter().for_each(|node| drop(cluster.run(&format!("drain {node}"))));
+    // Until then, the leader would send a new disk the log with the news of its removal.
+    cluster.all_until("the deletion of the replicas", |s| !founders.contains(&s.name) || s.groups[1].last == 0).await;
     founders.iter().for_each(|node| lose_disk(&cluster, node));
     cluster.up();
-    let statuses = cluster.all_until("several election timeouts", |s| s.uptime_ms > 2_500);
+    let statuses =
+        cluster.all_until("several election timeouts", |s| s.uptime_ms > 4 * cluster.file.timing.election_max_ms);
     for status in statuses.await.iter().filter(|status| founders.contains(&status.name)) {
         assert_eq!((status.groups[1].voters.len(), status.groups[1].last), (0, 0), "{status:?}");
     }
@@ -83,7 +87,14 @@ async fn the_only_founder_with_a_new_disk_waits_for_later_nodes() {
     cluster.run("kill n3 --hard");
     lose_disk(&cluster, "n1");
     cluster.run("restart n1");
-    assert_eq!(cluster.node_until(1, "several election timeouts", |status| status.uptime_ms > 1_500).await.last, 0);
+    assert_eq!(
+        cluster
+            .node_until(1, "several election timeouts", |status| status.uptime_ms
+                > 3 * cluster.file.timing.election_max_ms)
+            .await
+            .last,
+        0
+    );
     cluster.up();
     cluster.wait_until_equal().await;
     has(&cluster, job, "old");

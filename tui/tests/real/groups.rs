@@ -16,12 +16,13 @@ const WITHIN: Duration = Duration::from_secs(60);
 /// Waits until all groups are ok, have their wanted leaders, and meet a condition.
 pub(crate) async fn settled(cluster: &Cluster, is_done: impl Fn(&[Group]) -> bool) -> Vec<Group> {
     let is_settled = |group: &Group| group.state == State::Ok && group.leader == group.wanted_leader;
-    wait_for("the groups to settle", WITHIN, async || {
-        wanted(groups::of(&cluster.statuses().await), |groups| {
-            !groups.is_empty() && groups.iter().all(is_settled) && is_done(groups)
+    cluster
+        .wait_on_statuses("the groups to settle", WITHIN, |statuses| {
+            wanted(groups::of(&statuses), |groups| {
+                !groups.is_empty() && groups.iter().all(is_settled) && is_done(groups)
+            })
         })
-    })
-    .await
+        .await
 }
 
 #[track_caller]

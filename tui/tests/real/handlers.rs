@@ -16,13 +16,9 @@ use raftdeck_test_support::{
 use super::WITHIN;
 
 /// These tests count attempts, so no lease may end because the machine is busy.
-const LONG_LEASES: &str = "[executor]\nlease_ms = 30000\n";
 
 fn with_script(script: &str) -> Cluster {
-    Cluster::start(
-        1,
-        &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n{LONG_LEASES}"),
-    )
+    Cluster::start(1, &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n"))
 }
 
 #[test]
@@ -63,10 +59,8 @@ async fn an_http_handler_posts_the_payload_and_maps_the_status_to_an_outcome() {
     let (server, secret) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::NamedTempFile::new().unwrap());
     fs::write(&secret, "secret\n").unwrap();
     let (address, file) = (server.local_addr().unwrap(), secret.path().display());
-    let cluster = Cluster::start(
-        1,
-        &format!("[handlers.hook]\nurl = 'http://{address}/a?b'\nsecret_file = '{file}'\n{LONG_LEASES}"),
-    );
+    let cluster =
+        Cluster::start(1, &format!("[handlers.hook]\nurl = 'http://{address}/a?b'\nsecret_file = '{file}'\n"));
     let answer = |status: &str| {
         let (head, mut stream) = accept(&server);
         write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 4\r\n\r\npong").unwrap();
@@ -92,7 +86,7 @@ async fn an_http_handler_posts_the_payload_and_maps_the_status_to_an_outcome() {
 fn with_hook(settings: &str) -> (TcpListener, Cluster) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = settings.replace("ADDRESS", &server.local_addr().unwrap().to_string());
-    (server, Cluster::start(1, &format!("[handlers.hook]\n{settings}\n{LONG_LEASES}")))
+    (server, Cluster::start(1, &format!("[handlers.hook]\n{settings}\n")))
 }
 
 fn read_head(stream: &TcpStream) -> String {
@@ -190,7 +184,7 @@ fn a_program_gets_the_variables_and_the_directory_of_its_handler() {
     let handler = format!(
         "{command}\nworking_directory = '{folder}'\nenv = {{ MODE = 'fast', KEY = {{ file = '{folder}/secret' }} }}"
     );
-    let cluster = Cluster::start(1, &format!("[handlers.it]\n{handler}\n{LONG_LEASES}"));
+    let cluster = Cluster::start(1, &format!("[handlers.it]\n{handler}\n"));
     assert_eq!(cluster.run("submit it --wait"), format!("1 completed in attempt 1: fast s3 {folder}\n"));
 }
 
@@ -211,10 +205,10 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
     let found = check(&["--machine"]);
     let lines = Vec::from_iter(found.err.lines());
     let wanted = [
-        ":6: handler a: program \"no-such-program\" is not in PATH",
-        ":8: handler b: program \"./run\" needs an absolute path",
-        ":10: handler c: working_directory /no/such is no directory",
-        ":13: handler d: secret_file /no/such: No such file",
+        ":11: handler a: program \"no-such-program\" is not in PATH",
+        ":13: handler b: program \"./run\" needs an absolute path",
+        ":15: handler c: working_directory /no/such is no directory",
+        ":18: handler d: secret_file /no/such: No such file",
     ];
     assert!(
         found.code == 1 && lines.len() == 4 && lines.iter().zip(wanted).all(|(line, part)| line.contains(part)),

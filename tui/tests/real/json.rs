@@ -106,6 +106,7 @@ fn collect(value: &Value, path: &str, documented: &BTreeMap<String, String>, fie
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_documented_fields_are_those_that_are_printed() {
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(3, "[handlers.later]\nexternal = true\n");
     let documented = documented();
     let mut printed: BTreeMap<String, Fields> = BTreeMap::new();

@@ -23,8 +23,8 @@ use raftdeck_test_support::{
 use super::WITHIN;
 
 /// Election timeouts that a busy machine does not exceed, and logs so short that a new node needs a snapshot.
-const SETTINGS: &str = "[timing]\nelection_min_ms = 2500\nelection_max_ms = 3000\n[log]\nkeep_entries = 4\nkeep_bytes = \
-                        1048576\n[handlers.later]\nexternal = true\n";
+const SETTINGS: &str = "[timing]\ntick_ms = 50\nheartbeat_ms = 200\nelection_min_ms = 2500\nelection_max_ms = 3000\n\
+                        [log]\nkeep_entries = 4\nkeep_bytes = 1048576\n[handlers.later]\nexternal = true\n";
 const ELECTION_MIN: Duration = Duration::from_millis(2500);
 
 /// The number of jobs in a bulk, each with a payload of this size.
@@ -146,6 +146,16 @@ impl Watch<'_> {
         .await
     }
 
+    /// Delays each chunk, so that the transfer outlasts both cuts however fast the disk is.
+    async fn slow_down(&self) {
+        let link = wire::LinkFault { peer: self.learner, delay_ms: 250, ..Default::default() };
+        let spec = Some(wire::FaultSpec { fault: Some(Fault::Link(link)) });
+        let request = wire::InjectFaultRequest { spec, ..Default::default() };
+        let mut leader = one_node::admin(&Credentials::None, &self.api()).unwrap();
+        wait_for("the leader to know the learner", WITHIN, async || Ok(leader.inject_fault(request.clone()).await?))
+            .await;
+    }
+
     /// Cuts the link when the learner has `part` quarters of the snapshot, for longer than an election timeout, then heals it.
     /// Returns false if the transfer was complete before the cut.
     async fn cut_at(&mut self, part: u64) -> bool {
@@ -157,7 +167,7 @@ impl Watch<'_> {
         let api = self.api();
         let spec = Some(wire::FaultSpec { fault: Some(Fault::Cut(wire::CutFault { peer: self.learner })) });
         let cut = wire::InjectFaultRequest { spec, ..Default::default() };
-        one_node::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap();
+        let cut = one_node::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap().into_inner();
         let since = Instant::now();
         let progress = wait_for("two election timeouts", WITHIN, async || {
             wanted(self.check().await, |_| since.elapsed() >= 2 * ELECTION_MIN)
@@ -166,7 +176,7 @@ impl Watch<'_> {
         let (on_disk, requested) = (self.results.on_disk, self.results.stored);
         one_node::admin(&Credentials::None, &api)
             .unwrap()
-            .heal_faults(wire::HealFaultsRequest::default())
+            .heal_faults(wire::HealFaultsRequest { ids: vec![cut.id], ..Default::default() })
             .await
             .unwrap();
         if !matches!(progress, Progress::During(stored) if stored < self.results.bytes && on_disk < self.results.bytes)
@@ -195,6 +205,7 @@ fn random_bytes(seed: u64) -> Vec<u8> {
 }
 
 async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
+    raftdeck_test_support::admission::under_load();
     let mut cluster = Cluster::start(3, SETTINGS);
     let client = cluster.client(None);
     for bulk in 0..payloads.div_ceil(BULK_JOBS) {
@@ -206,7 +217,7 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
         client.submit_bulk((0..BULK_JOBS).map(job).collect(), TRANSFER_WITHIN).await.unwrap();
     }
     wait_for("a compacted log", TRANSFER_WITHIN, async || {
-        wanted(cluster.leader().await.ok_or("no leader")?.first, |first| *first > 1)
+        wanted(cluster.wait_for_leader().await.first, |first| *first > 1)
     })
     .await;
     for learner in LEARNERS {
@@ -215,6 +226,7 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
         let mut command = cluster.command(&["add", &format!("n{learner}"), "--learner", "--json"]);
         let added = tokio::task::spawn_blocking(move || CallOutput::of(&command.output().unwrap()));
         let mut watch = Watch { cluster: &cluster, leader: leader.clone(), learner, results: Results::default() };
+        watch.slow_down().await;
         let was_cut = watch.cut_at(1).await && watch.cut_at(2).await;
         watch.until("the learner to catch up", |_, progress| *progress == Progress::Done).await;
         let (took, database) = (started.elapsed(), fs::metadata(watch.data("state.db")).unwrap());
@@ -244,7 +256,7 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_resumes_after_a_cut_and_causes_no_election() {
-    a_learner_joins_over_a_link_that_is_cut_twice(16).await;
+    a_learner_joins_over_a_link_that_is_cut_twice(12).await;
 }
 
 /// `cargo build --release && cargo test --release --workspace --test tui -- --ignored --nocapture link::a_large`

@@ -130,6 +130,7 @@ pub(crate) async fn check(cluster: &Cluster, acknowledged: BTreeMap<u64, String>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_replaced_under_load_while_nodes_are_killed() {
+    raftdeck_test_support::admission::under_load();
     let mut cluster = Cluster::start(3, "[handlers.later]\nexternal = true\n");
     let load = Load::start(&cluster, 8);
     load.some_more(50).await;
@@ -161,7 +162,7 @@ async fn members_are_replaced_under_load_while_nodes_are_killed() {
     });
     assert_eq!(cluster.call(&["add", "n5", "--json"]).json()["role"], "voter");
     cluster.reload();
-    let n5 = cluster.statuses().await.into_iter().find(|s| s.name == "n5").unwrap();
+    let n5 = cluster.all_statuses().await.into_iter().find(|s| s.name == "n5").unwrap();
     assert!(n5.first > *cuts.iter().min().unwrap(), "its log starts at {}, compacted entries: {cuts:?}", n5.first);
     assert_eq!(names(&cluster.call(&["members", "--json"]).json()), ["n1", "n2", "n3", "n4", "n5"]);
     let leader = cluster.wait_for_leader().await;

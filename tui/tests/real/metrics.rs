@@ -62,7 +62,7 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_majority_lives_and_is_not_ready() {
     let cluster = Cluster::start(3, "");
-    let statuses = cluster.statuses().await;
+    let statuses = cluster.all_statuses().await;
     let address = cluster.file.nodes[0].metrics.unwrap();
     wait_for("the node to be ready", WITHIN, async || wanted(get(address, "/readyz"), |reply| reply.0 == 200)).await;
     kill_9(statuses[1..].iter().map(|status| status.pid));

@@ -117,6 +117,7 @@ async fn finished(cluster: &Cluster, ids: &[u64]) -> BTreeMap<u64, wire::Job> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_jobs_complete_once_although_the_leader_is_killed_twice() {
+    raftdeck_test_support::admission::under_load();
     count_words(200).await;
 }
 
@@ -128,7 +129,10 @@ async fn many_jobs_complete_once_although_the_leader_is_killed_twice() {
 
 /// Jobs count the words of files with `wc`, while the process of the leader is killed twice.
 async fn count_words(files_max: usize) {
-    let cluster = Cluster::start(3, "[handlers.count]\ncommand = [\"sh\", \"-c\", \"sleep 0.05; exec wc -w\"]\n");
+    let cluster = Cluster::start(
+        3,
+        "[executor]\nlease_ms = 4000\n[handlers.count]\ncommand = [\"sh\", \"-c\", \"sleep 0.05; exec wc -w\"]\n",
+    );
     let client = cluster.client(None);
     let mut files = text_files();
     files.truncate(files_max);
@@ -170,6 +174,7 @@ async fn count_words(files_max: usize) {
 /// All nodes are killed at once while clients submit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(5, "[handlers.later]\nexternal = true\n");
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let stop = Arc::new(AtomicBool::new(false));
@@ -190,7 +195,7 @@ async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
         })
         .collect();
     wait_for("some load", WITHIN, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 300)).await;
-    let pids: Vec<u32> = cluster.statuses().await.iter().map(|s| s.pid).collect();
+    let pids: Vec<u32> = cluster.all_statuses().await.iter().map(|s| s.pid).collect();
     assert_eq!(pids.len(), 5);
     kill_9(pids);
     stop.store(true, Ordering::Relaxed);

@@ -16,7 +16,7 @@ fn a_name_with_several_addresses_leads_to_a_node_that_answers() {
     command.arg(env!("CARGO_BIN_EXE_raftdeck")).args(["status", "--json", "--connect", &format!("all:{port}")]);
     let output = command.output().unwrap();
     if output.status.code() == Some(9) || output.stderr.starts_with(b"unshare: ") {
-        return eprintln!("skipped: no file can be mounted here");
+        return raftdeck_test_support::report::skip("no file can be mounted here");
     }
     let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let is_up = |node: &&serde_json::Value| node["up"] == true;

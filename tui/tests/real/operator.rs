@@ -127,7 +127,7 @@ async fn a_purge_deletes_finished_jobs_on_every_node() {
     cluster.call(&["purge", "--queue", "mail", "--state", "completed", "--json"]).json();
     wait_for("the job to be deleted", WITHIN, async || wanted(jobs(), |jobs| *jobs == 1)).await;
     cluster.wait_until_equal().await;
-    let leader = cluster.leader().await.expect("a leader").name;
+    let leader = cluster.wait_for_leader().await.name;
     let next = if leader == "n1" { "n2" } else { "n1" };
     cluster.call(&["transfer", next, "--json"]).json();
     assert_eq!(cluster.call(&["job", &ids[0]]).err, format!("error: there is no job {}\n", ids[0]));

@@ -65,7 +65,7 @@ fn a_rolling_restart_of_two_voters_warns_of_the_pause() {
 /// The survivor has the job in its log, and has never learnt whether it was committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_without_a_quorum_has_the_whole_log_of_the_best_replica() {
-    let old = Cluster::start(3, "[timing]\nelection_min_ms = 1500\nelection_max_ms = 2000\n");
+    let old = Cluster::start(3, "");
     let kept = old.run("submit echo kept --delay 1h");
     let leader = old.wait_for_leader().await;
     let others: Vec<String> = old.file.nodes.iter().map(|n| n.name.clone()).filter(|n| *n != leader.name).collect();
@@ -157,7 +157,8 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
 
 #[test]
 fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
-    let folder = tempfile::tempdir().unwrap();
+    raftdeck_test_support::admission::under_load();
+    let folder = raftdeck_test_support::folder::TestFolder::in_memory();
     let (dir, report) = (folder.path().display(), folder.path().join("report.html"));
     let options = "--nodes 4 --groups 3 --seed 1 --for 3s --leader-within 30s --json";
     let line = format!("chaos {options} --dir {dir} --report {}", report.display());
@@ -168,8 +169,9 @@ fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
 
 #[test]
 fn chaos_checks_that_the_majority_serves_beside_a_broken_minority() {
+    raftdeck_test_support::admission::under_load();
     for (groups, kind, fault) in [(1, "hanging-disk", "hanging disk"), (3, "one-way-link", "one-way cut")] {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = raftdeck_test_support::folder::TestFolder::in_memory();
         let report = folder.path().join("report.html");
         let minority = format!("--broken-minority {kind} --max-outage 1m");
         let options = format!("--nodes 3 --groups {groups} --seed 1 --for 3s --leader-within 30s {minority} --json");

@@ -132,7 +132,7 @@ async fn a_job_waits_for_one_of_a_group_that_is_down_while_others_run() {
     let cluster = start(4, 1);
     let client = cluster.client(None);
     let parent = client.submit(NewJob { events: vec!["go".into()], ..job("echo", 2) }, WITHIN).await.unwrap().id;
-    let statuses = cluster.statuses().await;
+    let statuses = cluster.all_statuses().await;
     let kill = |group: usize| kill_9(statuses.iter().filter(|s| s.groups[group - 1].voters == [s.node]).map(|s| s.pid));
     kill(2);
     let after = vec![wire::After { job: parent, ..Default::default() }];

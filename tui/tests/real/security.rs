@@ -16,7 +16,7 @@ use prost_types::FileDescriptorSet;
 use raftdeck_control::launch::certificates::{Authority, OWN_CLIENT};
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
-    client::{Client, Credentials, never_sent},
+    client::{Channel, Client, Credentials, never_sent},
     identity::Role,
     wire::{
         self, NewJob, StatusRequest, admin_client::AdminClient, peer_client::PeerClient, peer_frame::Frame,
@@ -90,11 +90,11 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     let cluster = Cluster::with_tls(1);
     let table = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/roles.md")).unwrap();
     let api = cluster.file.nodes[0].api.to_string();
-    let clients = Role::ALL.map(|role| (role, client(&cluster, role)));
+    let clients = Role::ALL.map(|role| (role, client(&cluster, role).channel(&api).unwrap()));
     let authorities = cluster.path("certs").join(AUTHORITIES);
-    let anonymous = Credentials::anonymous(&authorities).unwrap();
+    let anonymous = Credentials::anonymous(&authorities).unwrap().channel(&api).unwrap();
     let token = add_user(&cluster, "limited", "admin", &["mail"]);
-    let limited = Credentials::with_token(&authorities, &token).unwrap();
+    let limited = Credentials::with_token(&authorities, &token).unwrap().channel(&api).unwrap();
     // The calls on keys are open to this user only for the folder of its queue.
     cluster.run("keys put other v");
     for (line, code) in [
@@ -114,8 +114,8 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                     continue; // On another port.
                 }
                 if ["Deliver", "Forward", "ForwardCalls"].contains(&method) {
-                    for (role, credentials) in &clients {
-                        let code = call(credentials, &api, &format!("/raftdeck.v1.Groups/{method}")).await;
+                    for (role, channel) in &clients {
+                        let code = call(channel, &format!("/raftdeck.v1.Groups/{method}")).await;
                         assert_eq!(code, Code::PermissionDenied, "only nodes may deliver, not a {role}");
                     }
                     continue;
@@ -124,15 +124,13 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                     table.lines().find(|line| line.starts_with(&format!("| {service}.{method} |"))).expect(method);
                 let cells: Vec<&str> = row.split('|').skip(2).map(str::trim).collect();
                 let path = format!("/{}.{service}/{method}", file.package());
-                assert_eq!(call(&anonymous, &api, &path).await, Code::Unauthenticated, "{path}");
+                assert_eq!(call(&anonymous, &path).await, Code::Unauthenticated, "{path}");
                 if cells[Role::ALL.len()..].iter().all(|cell| cell.is_empty()) {
-                    assert_eq!(call(&limited, &api, &path).await, Code::PermissionDenied, "{path}");
+                    assert_eq!(call(&limited, &path).await, Code::PermissionDenied, "{path}");
                 }
                 // Some calls take until their time limit, so the roles call together.
-                let codes = futures_util::future::join_all(
-                    clients.iter().map(|(_, credentials)| call(credentials, &api, &path)),
-                )
-                .await;
+                let codes =
+                    futures_util::future::join_all(clients.iter().map(|(_, channel)| call(channel, &path))).await;
                 for (column, ((role, _), code)) in clients.iter().zip(codes).enumerate() {
                     assert_eq!(code == Code::PermissionDenied, cells[column].is_empty(), "{role}: {path}: {code}");
                     calls += 1;
@@ -141,12 +139,12 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
         }
     }
     assert!(calls >= 5 * 25, "{calls}");
-    assert_eq!(call(&anonymous, &api, "/grpc.health.v1.Health/Check").await, Code::Ok);
+    assert_eq!(call(&anonymous, "/grpc.health.v1.Health/Check").await, Code::Ok);
 }
 
 /// Makes a call with an empty request, which no node executes. Returns how it begins.
-async fn call(credentials: &Credentials, api: &str, path: &str) -> Code {
-    let mut grpc = Grpc::new(credentials.channel(api).unwrap());
+async fn call(channel: &Channel, path: &str) -> Code {
+    let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await.unwrap();
     let path = PathAndQuery::try_from(path).unwrap();
     let mut request = Request::new(());
@@ -291,6 +289,7 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_authority_is_replaced_while_jobs_are_submitted() {
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_tls(3);
     let stop = Arc::new(AtomicBool::new(false));
     let credentials = cluster.credentials();

@@ -88,6 +88,7 @@ async fn a_program_that_is_signalled_together_with_its_node_does_not_fail() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_under_load_costs_no_job_an_attempt() {
+    raftdeck_test_support::admission::under_load();
     let cluster = Arc::new(Cluster::start(3, "[executor]\nlease_ms = 5000\n"));
     let restarts = tokio::task::spawn_blocking({
         let cluster = Arc::clone(&cluster);
@@ -100,7 +101,7 @@ async fn a_rolling_restart_under_load_costs_no_job_an_attempt() {
         tokio::time::sleep(Duration::from_millis(15)).await;
     }
     restarts.await.unwrap();
-    let drained = async || wanted(cluster.leader().await.ok_or("no leader")?, |leader| leader.live_jobs == 0);
+    let drained = async || wanted(cluster.wait_for_leader().await, |leader| leader.live_jobs == 0);
     let queue = wait_for("all jobs", 3 * WITHIN, drained).await.queues.remove(0);
     assert_eq!((queue.completed, queue.discarded), (count, 0));
 }

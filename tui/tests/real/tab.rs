@@ -70,7 +70,7 @@ async fn a_node_gives_its_log_and_finds_keys_beyond_the_first_page() {
 async fn a_node_that_is_cut_off_says_how_long_it_has_not_heard_a_leader() {
     let cluster = Cluster::start(3, "");
     let leader = cluster.wait_for_leader().await;
-    let follower = cluster.statuses().await.into_iter().find(|status| status.node != leader.node).unwrap();
+    let follower = cluster.all_statuses().await.into_iter().find(|status| status.node != leader.node).unwrap();
     cluster.run(&format!("cut {} --for 5m", follower.name));
     // Its election timer starts again several times in this time.
     cluster.node_until(follower.node, "a long silence", |status| status.heard_ms >= 5_000).await;

@@ -42,7 +42,7 @@ impl Terminal {
         ];
         let opened = Command::new("tmux").args(["-L", &terminal.socket]).args(shell).env_remove("TMUX").output();
         if opened.is_err() {
-            eprintln!("tmux is not installed: the console is not tested");
+            raftdeck_test_support::report::skip("tmux is not installed");
             return None;
         }
         terminal.until("the shell", |screen| screen.contains("ready>"));

@@ -18,7 +18,7 @@ use raftdeck_shared::{
     wire::{ListRequest, NodeStatus},
 };
 use raftdeck_test_support::{
-    cluster::Cluster,
+    cluster::{Cluster, timing},
     wait::{WITHIN, wait_for, wanted},
 };
 use serde_json::Value;
@@ -64,6 +64,7 @@ fn start(cluster: &mut Cluster) {
     }
     cluster.file.nodes[0].etcd = Some(SocketAddr::from(([127, 0, 0, 1], cluster.ports.etcd())).into());
     cluster.file.nodes[0].http = Some(SocketAddr::from(([127, 0, 0, 1], cluster.ports.http())).into());
+    cluster.file.timing = timing();
     cluster.file.jobs.keep_finished_days = 36_500;
     fs::write(cluster.path("cluster.toml"), toml::to_string(&cluster.file).unwrap()).unwrap();
     if cluster.file.tls.is_some() {
@@ -216,11 +217,16 @@ async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_fil
 }
 
 #[tokio::test]
-async fn stored_backups_are_restored_whole() {
-    for (name, options) in [("one-group.tar.gz", "--nodes 1"), ("four-groups.tar.gz", "--nodes 3 --tls")] {
-        for archive in files(name) {
-            assert_whole(&restored(&archive, options), &archive).await;
-        }
+async fn a_stored_backup_of_one_group_is_restored_whole() {
+    for archive in files("one-group.tar.gz") {
+        assert_whole(&restored(&archive, "--nodes 1"), &archive).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stored_backup_of_several_groups_is_restored_whole() {
+    for archive in files("four-groups.tar.gz") {
+        assert_whole(&restored(&archive, "--nodes 3 --tls"), &archive).await;
     }
 }
 

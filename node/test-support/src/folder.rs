@@ -1,0 +1,110 @@
+//! A temporary folder that a failed test leaves behind, with its logs, journals and databases.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    thread,
+};
+
+use rustix::fs::{StatVfsMountFlags, statvfs};
+use tempfile::TempDir;
+
+const MEMORY: &str = "/dev/shm";
+
+/// With less room than this, the nodes of several tests could run low on space.
+const FREE_BYTES_MIN: u64 = 6 << 30;
+
+/// So many lines are printed of each log.
+const TAIL_LINES: usize = 30;
+
+#[derive(Debug)]
+pub struct TestFolder(TempDir);
+
+impl TestFolder {
+    /// A folder in memory if there is room, so that no test waits for the flushes of another. A killed process cannot reveal a
+    /// missing flush anyway.
+    #[must_use]
+    pub fn in_memory() -> TestFolder {
+        let is_usable = statvfs(MEMORY).is_ok_and(|memory| {
+            let is_restricted = memory.f_flag.intersects(NO_PROGRAMS | StatVfsMountFlags::RDONLY);
+            !is_restricted && memory.f_bavail * memory.f_frsize >= FREE_BYTES_MIN
+        });
+        if is_usable { TestFolder::below(Path::new(MEMORY)) } else { TestFolder::on_disk() }
+    }
+
+    #[must_use]
+    pub fn on_disk() -> TestFolder {
+        TestFolder::below(&env::temp_dir())
+    }
+
+    fn below(parent: &Path) -> TestFolder {
+        TestFolder(TempDir::with_prefix_in("rd-test-", parent).expect("a temporary folder"))
+    }
+
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
+
+/// Some tests run scripts in their folders.
+#[cfg(target_os = "linux")]
+const NO_PROGRAMS: StatVfsMountFlags = StatVfsMountFlags::NOEXEC;
+#[cfg(not(target_os = "linux"))]
+const NO_PROGRAMS: StatVfsMountFlags = StatVfsMountFlags::empty();
+
+impl Drop for TestFolder {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            self.0.disable_cleanup(true);
+            eprintln!("{}the files of this test are kept in {}", log_tails(self.path()), self.path().display());
+        }
+    }
+}
+
+/// The last lines of each log below a folder.
+fn log_tails(folder: &Path) -> String {
+    let mut paths: Vec<PathBuf> =
+        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    let mut tails = String::new();
+    for path in paths.iter().filter(|path| !path.is_symlink()) {
+        if path.is_dir() {
+            tails += &log_tails(path);
+        } else if path.is_file() && path.extension().is_some_and(|extension| extension == "log") {
+            let text = String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+            let lines = Vec::from_iter(text.lines());
+            tails += &format!(
+                "==> {} <==\n{}\n",
+                path.display(),
+                lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
+            );
+        }
+    }
+    tails
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failed_test_keeps_its_folder_and_shows_its_logs() {
+        let (passed, failed) = (TestFolder::in_memory(), TestFolder::in_memory());
+        let (removed, kept) = (passed.path().to_owned(), failed.path().to_owned());
+        fs::create_dir(kept.join("n1")).unwrap();
+        fs::write(kept.join("n1/node.log"), format!("first\n{}", "later\n".repeat(TAIL_LINES))).unwrap();
+        drop(passed);
+        let test = thread::spawn(move || {
+            let _folder = failed;
+            panic!("as a test does");
+        });
+        test.join().unwrap_err();
+        assert!(!removed.exists());
+        assert_eq!(
+            log_tails(&kept),
+            format!("==> {}/n1/node.log <==\n{}", kept.display(), "later\n".repeat(TAIL_LINES))
+        );
+        fs::remove_dir_all(kept).unwrap();
+    }
+}

@@ -1,0 +1,43 @@
+//! What cargo cannot say about a test: that it was skipped, and how long it took.
+//!
+//! The scripts in `.ci` name a folder in `RAFTDECK_TEST_REPORT`, and print its files at their end.
+
+use std::{
+    env,
+    fs::File,
+    io::{self, Write as _},
+    path::Path,
+    process::Command,
+    thread,
+    time::Duration,
+};
+
+/// Reports that the current test cannot run on this machine. The test then returns, and cargo counts it as passed.
+pub fn skip(why: &str) {
+    let line = format!("{} ({why})", test_name().unwrap_or_else(|| "a-test".into()));
+    // Unlike the output of `eprintln!`, this is not hidden when the test passes.
+    let _ = io::stderr().write_all(format!("SKIPPED {line}\n").as_bytes());
+    append("skipped-tests", &line);
+}
+
+/// Returns whether one of these programs is not installed, and then reports the current test as skipped.
+#[must_use]
+pub fn lacks(programs: &[&str]) -> bool {
+    let missing = programs.iter().find(|program| Command::new(program).arg("--help").output().is_err());
+    missing.inspect(|program| skip(&format!("{program} is not installed"))).is_some()
+}
+
+pub(crate) fn time(test: &str, took: Duration) {
+    append("test-times", &format!("{:.1} {test}", took.as_secs_f64()));
+}
+
+/// The harness names the thread of each test after it. Returns `None` on any other thread.
+pub(crate) fn test_name() -> Option<String> {
+    thread::current().name().filter(|name| name.contains("::")).map(str::to_owned)
+}
+
+fn append(file: &str, line: &str) {
+    let Some(folder) = env::var_os("RAFTDECK_TEST_REPORT") else { return };
+    let file = File::options().create(true).append(true).open(Path::new(&folder).join(file));
+    file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes())).expect("the report can be written");
+}
