@@ -21,6 +21,15 @@ fn a_few_seeds_hold_every_law() {
 }
 
 #[test]
+fn seeds_have_lasting_faults_and_callers_that_leave() {
+    let options = SwarmOptions { seconds: 10, nodes: Some(3), groups: 1, only: None, transcript: false };
+    let outcome = run_seed(12, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --nodes 3 --seed 12 --seconds 10");
+    assert!(outcome.counts.faults.keys().any(|fault| fault.starts_with("lasting-")), "{:?}", outcome.counts);
+    assert!(outcome.counts.reached["caller-left"] > 0, "{:?}", outcome.counts);
+}
+
+#[test]
 #[ignore = "75 seeds"]
 fn seeds_hold_every_law() {
     let options = SwarmOptions { seconds: 10, nodes: None, groups: 1, only: None, transcript: false };

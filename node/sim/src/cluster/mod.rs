@@ -13,6 +13,7 @@ pub(crate) mod event;
 mod faults;
 mod forgery;
 mod laws;
+mod leaving;
 pub(crate) mod network;
 pub(crate) mod observer;
 pub(crate) mod placed;
@@ -141,6 +142,7 @@ struct Up {
     is_asked_to_change: bool,
     /// Unanswered operations of the state machine.
     tickets: BTreeSet<Ticket>,
+    departures: leaving::Departures,
     /// Unanswered `Steer` requests.
     steering: BTreeSet<Ticket>,
     /// Inputs that wait while the process is paused; `None` while it runs.
@@ -213,6 +215,7 @@ pub struct Cluster {
     /// Events by time and then by number, each with the run of its node.
     queue: BTreeMap<(u64, u64), (u64, Scheduled)>,
     last_event: u64,
+    requests_dropped: u64,
     nodes: BTreeMap<NodeId, Node>,
     network: Network,
     checks: Checks,
@@ -272,6 +275,7 @@ impl Cluster {
             now_us: 0,
             queue: BTreeMap::new(),
             last_event: 0,
+            requests_dropped: 0,
             nodes: BTreeMap::new(),
             network: Network::new(options.conditions.clone()),
             checks: Checks::default(),

@@ -121,6 +121,7 @@ impl Cluster {
             is_recovering: false,
             is_asked_to_change: false,
             tickets: BTreeSet::new(),
+            departures: Default::default(),
             steering: BTreeSet::new(),
             paused: None,
             paused_at: 0,

@@ -62,7 +62,14 @@ impl Cluster {
         let is_asked_to_change = std::mem::take(&mut up.is_asked_to_change)
             || up.scheduler.inputs().iter().any(|input| matches!(input, Input::Change(..)));
         let Output { tasks, send, responses, events, diverged, is_renewed, .. } =
-            up.scheduler.run(up.ms_at(self.now_us), |_| false);
+            up.scheduler.run(up.ms_at(self.now_us), |ticket| {
+                let is_gone = up.departures.is_gone(ticket);
+                if is_gone && up.tickets.remove(&ticket) {
+                    self.requests_dropped += 1;
+                    self.events.push((self.now_us, ClusterEvent::Answered(ticket, None)));
+                }
+                is_gone
+            });
         if let Some(index) = diverged {
             return Err(Violation::Diverged { node: id, index });
         }
@@ -127,6 +134,9 @@ impl Cluster {
             self.add_payloads(id, jobs);
         }
         self.check_reply(&reply)?;
+        if let Some(up) = self.up_mut(id) {
+            up.departures.check(ticket, reply.as_ref().ok())?;
+        }
         self.happened(ClusterEvent::Answered(ticket, Some(reply)));
         Ok(())
     }

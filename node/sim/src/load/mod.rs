@@ -36,6 +36,9 @@ const ANSWERS_LOST: f64 = 0.2;
 /// No claim asks for a longer lease, and every heartbeat for this one. So a heartbeat never shortens a lease.
 const LEASE_MS_MAX: u64 = 5_000;
 
+/// In one seed of so many, some callers leave before their answers.
+const LEAVING_EVERY: u64 = 3;
+
 /// A client with a session, one call at a time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Caller {
@@ -69,6 +72,7 @@ pub(crate) struct Workload {
     answers: BTreeMap<(u64, u64), Applied>,
     /// Whether it may use leases of keys.
     has_keys: bool,
+    has_leaving_callers: bool,
     operator: Option<Operator>,
     features: Features,
     promises: Promises,
@@ -76,7 +80,8 @@ pub(crate) struct Workload {
 
 impl Workload {
     pub(crate) fn new(seed: u64, has_keys: bool) -> Workload {
-        Workload { has_keys, operator: Operator::of(seed), ..Workload::default() }
+        let has_leaving_callers = seed.is_multiple_of(LEAVING_EVERY);
+        Workload { has_keys, has_leaving_callers, operator: Operator::of(seed), ..Workload::default() }
     }
 
     /// Resumes queues that the operator left paused.
@@ -127,10 +132,10 @@ impl Workload {
             Op::Submit(Submit { jobs }) => jobs.iter().map(|job| job.idempotency_key.clone()).collect(),
             _ => Vec::new(),
         };
-        let ticket = match op {
-            Op::Claim(_) if rng.random_bool(0.5) => cluster.wait(node, op, None, rng.random_range(1..200))?,
-            op => cluster.request(node, op)?,
-        };
+        let waits = matches!(op, Op::Claim(_)) && rng.random_bool(0.5);
+        let ticket =
+            if waits { cluster.wait(node, op, None, rng.random_range(1..200))? } else { cluster.request(node, op)? };
+        self.maybe_leave(cluster, ticket, waits);
         self.promises.asked(ticket, asked, cluster.now_us());
         self.shown.insert(ticket, shown);
         self.submitted_keys.insert(ticket, keys);
@@ -230,7 +235,15 @@ impl Workload {
         };
         self.promises.asked(ticket, asked, cluster.now_us());
         self.asked.insert(ticket, (caller, call));
+        self.maybe_leave(cluster, ticket, false);
         Ok(())
+    }
+
+    /// Lets the callers of half of the waiting claims leave, and those of a fifth of the other requests.
+    fn maybe_leave(&self, cluster: &mut Cluster, ticket: Ticket, is_waiting_claim: bool) {
+        if self.has_leaving_callers && ticket.0.is_multiple_of(if is_waiting_claim { 2 } else { 5 }) {
+            cluster.leave(ticket, is_waiting_claim);
+        }
     }
 
     /// A client got an answer.

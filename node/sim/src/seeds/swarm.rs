@@ -128,6 +128,7 @@ impl Run<'_> {
         self.counts.faults.extend(self.cluster.message_faults());
         self.counts.reached.extend(self.watchers.iter().flat_map(|watchers| &watchers.reached));
         self.counts.reached.insert("snapshot-lost", self.cluster.snapshots_lost());
+        self.counts.reached.insert("caller-left", self.cluster.requests_dropped());
     }
 
     /// Phase 1: faults happen while clients work.
