@@ -131,6 +131,14 @@ fn next_membership(raft: &Raft, change: Change) -> Result<Membership, Refused> {
     }
     let mut next = raft.membership().clone();
     match change {
+        // A learner that has never answered may have been added with a mistyped address.
+        Change::Add { node, address, promote }
+            if next.learners.get(&node).is_some_and(|learner| learner.storage.is_none())
+                && next.addresses.get(&node).is_some_and(|old| *old != address) =>
+        {
+            next.learners.entry(node).and_modify(|learner| learner.promote |= promote);
+            next.addresses.insert(node, address);
+        }
         Change::Add { node, promote: true, .. } if next.learners.get(&node).is_some_and(|learner| !learner.promote) => {
             next.learners.entry(node).and_modify(|learner| learner.promote = true);
         }

@@ -15,7 +15,7 @@ use raftdeck_shared::{
     cluster::{NodeEntry, check_name},
     ids::NodeId,
     plain::plain,
-    wire::{self, AddMemberRequest, MemberRole, MembersReply, Role, SetAddressesRequest},
+    wire::{self, AddMemberRequest, MemberRole, MembersReply, Role},
 };
 use serde_json::json;
 use tonic::Code;
@@ -125,7 +125,6 @@ impl Execute for Add {
         };
         request.learner_only |= has_groups;
         let start = Instant::now();
-        correct_addresses(&client, &members, &request).await?;
         request_join(&client, &members, &request, self.within).await.inspect_err(|error| {
             if let (Some(own), ClientError::Refused { .. } | ClientError::NotDone(_)) = (&own, error) {
                 own.undo();
@@ -284,23 +283,7 @@ fn is_unreached(member: &wire::Member) -> bool {
     member.role() == MemberRole::Learner && member.storage_id.is_empty()
 }
 
-/// Replaces the addresses of an earlier `add`, if the node has never answered there.
-async fn correct_addresses(
-    client: &Client,
-    members: &MembersReply,
-    request: &AddMemberRequest,
-) -> Result<(), ClientError> {
-    let AddMemberRequest { node, peer, api, etcd, http, .. } = request.clone();
-    let unreached = members.members.iter().find(|member| member.node == node && is_unreached(member));
-    if unreached.is_some_and(|member| member.peer != peer || member.api != api) {
-        let addresses =
-            SetAddressesRequest { node, peer: Some(peer), api: Some(api), etcd: Some(etcd), http: Some(http) };
-        client.set_addresses(addresses, CALL_WITHIN).await?;
-    }
-    Ok(())
-}
-
-/// Asks the leader to add the node, or to give a learner its vote, unless that has begun already.
+/// Asks the leader to add the node, to correct its addresses, or to give a learner its vote, unless that has begun already.
 async fn request_join(
     client: &Client,
     members: &MembersReply,
@@ -308,11 +291,12 @@ async fn request_join(
     within: Duration,
 ) -> Result<(), ClientError> {
     let is_it = |member: &wire::Member| member.node == request.node;
+    let is_mistyped =
+        |member: &wire::Member| is_unreached(member) && (member.peer != request.peer || member.api != request.api);
     let is_begun = |members: &MembersReply| {
-        members
-            .members
-            .iter()
-            .any(|m| is_it(m) && (request.learner_only || m.promote || m.role() != MemberRole::Learner))
+        members.members.iter().any(|m| {
+            is_it(m) && !is_mistyped(m) && (request.learner_only || m.promote || m.role() != MemberRole::Learner)
+        })
     };
     let message = match members.members.iter().find(|member| is_it(member)) {
         Some(voter) if voter.role() != MemberRole::Learner => {
