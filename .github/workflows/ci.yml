@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  RAFTDECK_NO_SKIPS: "1"
+
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
@@ -15,10 +18,30 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
+    # Some tests mount file systems and make namespaces.
+    container:
+      image: rust:bookworm
+      options: --privileged --init --shm-size 8g
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
+      - id: dependencies
+        run: echo "key=$(.ci/dependencies key)" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/raftdeck/dependencies
+          key: dependencies-${{ steps.dependencies.outputs.key }}
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v5
+        with:
+          name: failed-tests
+          path: |
+            /tmp/rd-test-*
+            /dev/shm/rd-test-*
+            /tmp/raftdeck-docs-*
+            /tmp/pytest-of-root
+            !**/reserve

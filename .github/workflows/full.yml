@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  RAFTDECK_NO_SKIPS: "1"
+
 jobs:
   list:
     runs-on: ubuntu-24.04
@@ -24,6 +27,10 @@ jobs:
   part:
     needs: list
     runs-on: ubuntu-24.04
+    # The parts need Debian and root, except those that use the Docker engine of the runner.
+    container:
+      image: ${{ matrix.part != 'containers' && matrix.part != 'teams' && 'rust:bookworm' || '' }}
+      options: --privileged --init --shm-size 8g
     timeout-minutes: 360
     strategy:
       fail-fast: false

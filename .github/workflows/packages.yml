@@ -7,9 +7,16 @@ on:
 permissions:
   contents: read
 
+env:
+  RAFTDECK_NO_SKIPS: "1"
+
 jobs:
   build:
     runs-on: ubuntu-24.04
+    # Programs that are linked on Debian 12 also run on Ubuntu 22.04 and RHEL 9. config/package/test checks that.
+    container:
+      image: rust:bookworm
+      options: --init
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
@@ -27,3 +34,16 @@ jobs:
           name: raftdeck-${{ github.ref_name }}
           path: target/packages
           if-no-files-found: error
+
+  install:
+    needs: build
+    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        system: ["debian:12", "ubuntu:22.04"]
+    container: ${{ matrix.system }}
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: raftdeck-${{ github.ref_name }}
+      - run: apt-get update -qq && apt-get install -y ./raftdeck_*.deb && raftdeck demo --seconds 5 --json

@@ -1,8 +1,10 @@
-"""The sources of the releases. `.ci/full upgrades` unpacks and builds them, and then runs the tests of this folder."""
+"""The releases, as `.ci/release` builds them. `.ci/full upgrades` runs the tests of this folder."""
 
 import re
 import subprocess
 from contextlib import contextmanager
+from functools import cache
+from pathlib import Path
 
 import pytest
 from local_cluster import ROOT
@@ -16,10 +18,13 @@ WITH_LIBRARIES = ALL[1:]
 each_number_of_groups = pytest.mark.parametrize("groups", ["1", "4"])
 
 
+@cache
+def programs(release):
+    return Path(run(ROOT / ".ci/release", release).strip())
+
+
 def source(release):
-    folder = ROOT / "target/ci/releases" / release
-    assert folder.is_dir(), f"{folder} is missing: run .ci/full upgrades"
-    return folder
+    return programs(release).with_name("source")
 
 
 def code_blocks(page, language):

@@ -78,7 +78,7 @@ def test_the_commands_of_a_page(release, page, groups):
     written = commands_of(release, page)
     commands = written if groups == "1" else with_groups(written, int(groups))
     if groups != "1" and commands == written:
-        pytest.skip("the page starts no cluster with one group")
+        pytest.skip("does not apply: the page starts no cluster with one group")
     for pattern, replacement in BY_HAND.items():
         commands = [re.sub(pattern, replacement, command) for command in commands]
     programs = Programs(BIN)

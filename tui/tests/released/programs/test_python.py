@@ -35,7 +35,7 @@ NOT_FOR_TODAYS_PACKAGE = {
 @cache
 def installed(folder):
     """Installs a package without its dependencies, which this interpreter has."""
-    target = ROOT / "target/ci/packages" / folder.name
+    target = ROOT / "target/ci/packages" / ("today" if folder == ROOT else folder.parent.name)
     shutil.rmtree(target, ignore_errors=True)
     run(sys.executable, "-m", "pip", "install", "--no-deps", "--target", target, folder / "shared/python")
     return target

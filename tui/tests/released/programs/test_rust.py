@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from local_cluster import BIN, ROOT, TIMEOUT, until
-from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, run, running, source
+from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, programs, run, running, source
 
 each_release = pytest.mark.parametrize("release", WITH_LIBRARIES)
 
@@ -43,7 +43,7 @@ def assert_shouts(cluster):
 @each_number_of_groups
 @pytest.mark.parametrize("library", ["released", "today"])
 def test_the_example_of_a_worker(release, groups, library, own_cluster, tmp_path):
-    worker = source(release) / "bin/worker"
+    worker = programs(release) / "worker"
     if library == "today":
         worker = compiled(source(release) / "shared/examples/worker.rs", tmp_path / "worker")
     own_cluster.up("--nodes", "3", "--groups", groups)

@@ -31,7 +31,7 @@ def interface(checkout, crate):
     options = ["-Zunstable-options", "--output-format=json", "--document-private-items", "--document-hidden-items"]
     command = ["cargo", "rustdoc", "--locked", "--package", crate, "--lib", "--target-dir", target, "--", *options]
     run(*command, cwd=checkout, env={**os.environ, "RUSTC_BOOTSTRAP": "1"})
-    return shutil.move(target / f"doc/{crate.replace('-', '_')}.json", target / f"{crate}-{checkout.name}.json")
+    return shutil.move(target / f"doc/{crate.replace('-', '_')}.json", target / f"{crate}-{checkout.parent.name}.json")
 
 
 def breaks(old, new):
