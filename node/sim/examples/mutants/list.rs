@@ -1,8 +1,12 @@
 //! The list of mutants, and how they are put into a copy of the sources.
 
-use std::{collections::BTreeMap, fmt::Write as _, fs, ops::Range, path::Path};
+use std::{collections::BTreeMap, fmt::Write as _, fs, ops::Range, path::Path, sync::Mutex};
 
 use serde::Deserialize;
+
+use crate::trial::Trial;
+
+const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mutants.toml");
 
 /// The files of a workspace by their paths from its root.
 pub(crate) type Sources = BTreeMap<String, Vec<u8>>;
@@ -18,6 +22,8 @@ pub(crate) struct Mutant {
     pub(crate) rule: String,
     /// The number of Raft groups that it needs, if more than one.
     pub(crate) groups: Option<u64>,
+    /// What caught it when it was last recorded.
+    pub(crate) caught_by: Option<Trial>,
     #[serde(flatten)]
     pub(crate) edit: Edit,
     /// Further edits of the same bug.
@@ -47,8 +53,26 @@ pub(crate) fn read() -> Vec<Mutant> {
     struct List {
         mutant: Vec<Mutant>,
     }
-    let text = include_str!("../../mutants.toml");
-    toml::from_str::<List>(text).unwrap_or_else(|error| panic!("node/sim/mutants.toml: {error}")).mutant
+    let text = fs::read_to_string(LIST).expect("the list can be read");
+    toml::from_str::<List>(&text).unwrap_or_else(|error| panic!("node/sim/mutants.toml: {error}")).mutant
+}
+
+/// Writes what catches a mutant into the list, in the line after its name.
+pub(crate) fn record(name: &str, trial: &Trial) -> std::io::Result<()> {
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _writing = WRITING.lock();
+    let mut text = String::new();
+    let mut is_in_its_table = false;
+    for line in fs::read_to_string(LIST)?.lines() {
+        is_in_its_table &= line != "[[mutant]]";
+        if line == format!("name = \"{name}\"") {
+            is_in_its_table = true;
+            let _ = writeln!(text, "{line}\ncaught_by = \"{trial}\"");
+        } else if !(is_in_its_table && line.starts_with("caught_by")) {
+            let _ = writeln!(text, "{line}");
+        }
+    }
+    fs::write(LIST, text)
 }
 
 /// Puts all mutants into the sources, each behind its switch, so that one build serves all of them.
@@ -188,4 +212,11 @@ fn the_code_of_every_mutant_is_found_once() {
     let missing: Vec<String> =
         edits.filter_map(|(name, edit)| Some(format!("{name}: {}", edit.find(&sources).err()?))).collect();
     assert!(missing.is_empty(), "{}", missing.join("\n\n"));
+}
+
+#[test]
+fn every_mutant_records_what_catches_it() {
+    let unrecorded =
+        Vec::from_iter(read().into_iter().filter(|mutant| mutant.caught_by.is_none()).map(|mutant| mutant.name));
+    assert!(unrecorded.is_empty(), "run: cargo run --example mutants -- --record {}", unrecorded.join(" "));
 }

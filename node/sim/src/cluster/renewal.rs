@@ -149,3 +149,35 @@ impl Cluster {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_placement::Recovery;
+
+    use super::*;
+    use crate::{cluster::Options, load::Workload};
+
+    /// Seeds rarely get here, because the state database is written long before their operator acts.
+    #[test]
+    fn a_recovery_keeps_a_job_that_only_the_log_has() {
+        let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+        cluster.run_for(2_000_000).unwrap();
+        let leader = cluster.leader().unwrap();
+        Workload::submit(&mut cluster, leader).unwrap();
+        while cluster.acknowledged().is_empty() {
+            cluster.run_for(100).unwrap();
+        }
+        // The survivor never learns that the job is committed.
+        let node = NodeId(leader.0 % 3 + 1);
+        cluster.cut(leader, node);
+        cluster.ids().into_iter().filter(|id| *id != node).for_each(|id| cluster.crash(id));
+        cluster.run_for(2_000_000).unwrap();
+        let jobs = |cluster: &Cluster| cluster.replica(node).unwrap().machine().service().jobs.live().count();
+        assert_eq!(jobs(&cluster), 0);
+
+        let recovery = Recovery { group: cluster.group, node, generation: 1, silent: [].into() };
+        let order = Order { recovery, source: Source::Replica, unix_ms: 1, is_trial: false, unchecked_user: None };
+        assert_eq!(cluster.recover(&order, &Lineage::default()), Ok(true));
+        assert_eq!(jobs(&cluster), 1);
+    }
+}
