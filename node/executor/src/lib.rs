@@ -24,6 +24,7 @@ mod failed_starts;
 mod folder;
 mod http;
 mod http_client;
+mod launch;
 mod offer;
 mod output;
 mod process;

@@ -57,7 +57,7 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
-    folder,
+    folder, launch,
     output::Tail,
     sandbox::{self, Account},
 };
@@ -73,12 +73,6 @@ const DRAIN_MAX: Duration = Duration::from_millis(500);
 
 /// Exit codes that fail a job without a retry.
 const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
-
-/// The exit code of the dynamic loader when a library is missing.
-const EXIT_NOT_LOADED: i32 = 127;
-
-/// `prlimit` runs under this name, which begins its errors and so distinguishes them from those of the program.
-const PRLIMIT_NAME: &str = "raftdeck-prlimit";
 
 /// The search path if the node was started without one.
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
@@ -113,7 +107,11 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Out
     let program = &handler.command[0];
     let started = match command.spawn() {
         Ok(child) => match supervise(child, job, handler.timeout_ms, host).await {
-            Ok(exit) => check_launch(program, &exit).map(|()| outcome(exit)),
+            Ok(exit) if exit.status.success() => Ok(outcome(exit)),
+            Ok(exit) => match launch::failure(handler, exit.status.code(), exit.stderr.last_line()).await {
+                Some(why) => Err(NotStarted(why)),
+                None => Ok(outcome(exit)),
+            },
             Err(error) => Ok(Err(error)),
         },
         // The variables for the job's steps are too long or invalid, so it would fail on any machine.
@@ -124,18 +122,6 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Out
     };
     scratch.remove().await;
     started
-}
-
-/// Finds the failures of `prlimit` and of the dynamic loader, which run in the process before the program does. An exit code
-/// alone proves nothing, because a script that has done half of its work may have the same one.
-fn check_launch(program: &str, exit: &Exit) -> Result<(), NotStarted> {
-    let Some(line) = exit.stderr.last_line().filter(|_| !exit.status.success()) else { return Ok(()) };
-    let is_of_loader = exit.status.code() == Some(EXIT_NOT_LOADED)
-        && line.starts_with(&format!("{program}: error while loading shared libraries"));
-    if is_of_loader || line.starts_with(&format!("{PRLIMIT_NAME}: ")) {
-        return Err(NotStarted(line));
-    }
-    Ok(())
 }
 
 /// Makes the directory of an attempt, and its command.
@@ -149,7 +135,7 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
         Scratch::create(&host.scratch, job, account).map_err(|error| format!("no working directory: {error}"))?;
     let mut command = Command::new(&argv[0]);
     if argv != handler.command {
-        command.arg0(PRLIMIT_NAME);
+        command.arg0(launch::PRLIMIT_NAME);
     }
     command.args(&argv[1..]).current_dir(handler.working_directory.as_ref().unwrap_or(&scratch.path)).process_group(0);
     if let Some(Account { uid, gid }) = account {

@@ -24,7 +24,7 @@ pub fn lack(handler: &Handler) -> Option<String> {
 
 /// The part of [`lack`] that is cheap enough for each job.
 pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
-    check_program(handler)?;
+    programs(handler)?;
     handler.secret_file.as_deref().map(http::read_keys).transpose()?;
     http::own_headers(handler)?;
     Ok(())
@@ -56,8 +56,9 @@ pub fn doubt(handler: &Handler) -> Option<String> {
     None
 }
 
-fn check_program(handler: &Handler) -> Result<(), String> {
-    let Some(program) = handler.command.first() else { return Ok(()) };
+/// Checks that the program of a handler and its interpreters exist, and returns their names.
+pub(super) fn programs(handler: &Handler) -> Result<Vec<String>, String> {
+    let Some(program) = handler.command.first() else { return Ok(Vec::new()) };
     let folder = handler.working_directory.as_deref();
     if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
         return Err(format!("working_directory {} is no directory", folder.display()));
@@ -66,12 +67,15 @@ fn check_program(handler: &Handler) -> Result<(), String> {
     let variables = process::handler_environment(handler)?;
     let locate = |name: &str| find(name, &variables["PATH"], folder);
     let path = locate(program)?;
+    let mut names = vec![program.clone()];
     for interpreter in interpreters(&first_line(&path).unwrap_or_default()) {
+        names.push(interpreter.to_owned());
         locate(interpreter)
             .map_err(|why| format!("the #! line of {}: {}", path.display(), why.replace('\r', "\\r")))?;
     }
     // With limits, the first word is the program that sets them.
-    locate(&sandbox::command_line(handler)[0]).map(drop)
+    locate(&sandbox::command_line(handler)[0])?;
+    Ok(names)
 }
 
 fn first_line(path: &Path) -> Option<String> {
@@ -88,7 +92,11 @@ fn interpreters(line: &str) -> Vec<&str> {
     let is_plain = |word: &str| !word.starts_with('-') && !word.contains(['=', '$', '\\', '"', '\'']);
     match words[..] {
         [env, "-S", program, ..] if env.ends_with("/bin/env") && is_plain(program) => vec![env, program.trim_end()],
-        [env, program, ..] if env.ends_with("/bin/env") && is_plain(program) => vec![env, program],
+        [env, program, ..] if env.ends_with("/bin/env") && is_plain(program) => {
+            // Linux passes the rest of the line as one word.
+            let rest = command.trim_matches([' ', '\t'])[env.len()..].trim_start_matches([' ', '\t']);
+            vec![env, if cfg!(target_os = "linux") { rest } else { program }]
+        }
         [interpreter, ..] if interpreter.starts_with('/') => vec![interpreter],
         _ => Vec::new(),
     }
@@ -140,9 +148,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_interpreter_is_one_word_of_the_line(line in "(#!)?( |\t|/usr/bin/env|-S|/a|b|=|é){0,8}") {
+        fn an_interpreter_is_a_trimmed_part_of_the_line(line in "(#!)?( |\t|/usr/bin/env|-S|/a|b|=|é){0,8}") {
             for interpreter in interpreters(&line) {
-                assert!(line.strip_prefix("#!").unwrap().split([' ', '\t']).any(|word| word == interpreter));
+                assert!(line.strip_prefix("#!").unwrap().contains(interpreter));
+                assert!(!interpreter.is_empty() && interpreter.trim() == interpreter);
             }
         }
     }

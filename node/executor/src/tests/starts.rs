@@ -66,3 +66,20 @@ async fn a_job_that_no_machine_can_start_fails() {
     cluster.give("it", b"", |job| job.steps.push(wire::Step { name: "a\0b".into(), ..Default::default() }));
     assert!(failure(cluster.settled().await).error.starts_with("program \"sh\""));
 }
+
+#[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs ldd")]
+async fn a_missing_library_costs_an_attempt_only_if_a_child_lacks_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let broken = folder.path().join("sh");
+    let mut bytes = fs::read("/bin/sh").unwrap();
+    let name = bytes.windows(7).position(|name| name == b"libc.so").unwrap();
+    bytes[name + 3] = b'X';
+    let program = script(&broken, "");
+    fs::write(&broken, bytes).unwrap();
+    for handler in [program, script(&folder.path().join("script"), &format!("#!{}\n", broken.display()))] {
+        assert!(matches!(run_one(handler, b"").await, Request::Release(_)));
+    }
+    let failed = failure(run_one(shell(&format!("PATH={} sh", folder.path().display())), b"").await);
+    assert!(failed.error.starts_with("exit 127: sh: error while loading"), "{failed:?}");
+}
