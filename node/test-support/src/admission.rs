@@ -12,9 +12,9 @@ use std::{
 
 use crate::report;
 
-const WEIGHT_PER_CORE: usize = 18;
+const WEIGHT_PER_CORE: usize = 14;
 
-/// Three tests under load fit on two cores, beside a few light ones.
+/// Two tests under load fit on two cores, beside a few light ones.
 const WEIGHT_UNDER_LOAD: usize = 10;
 
 /// The first of the waiting tests holds this, so that light ones cannot overtake a heavy one forever.
@@ -37,17 +37,25 @@ pub fn under_load() {
     admit(WEIGHT_UNDER_LOAD);
 }
 
+/// Waits until no other cluster runs, for a test that measures rates.
+pub fn alone() {
+    admit(capacity());
+}
+
 /// Waits for room for a cluster. [`crate::cluster::Cluster`] does that by itself.
 pub fn with_nodes(nodes: usize, groups: usize) {
     admit(if groups > 1 { nodes + nodes.div_ceil(2) } else { nodes });
+}
+
+fn capacity() -> usize {
+    WEIGHT_PER_CORE * thread::available_parallelism().map_or(1, usize::from)
 }
 
 fn admit(weight: usize) {
     let Some(test) = report::test_name() else { return };
     SHARE.with(|share| {
         share.get_or_init(|| {
-            let capacity = WEIGHT_PER_CORE * thread::available_parallelism().map_or(1, usize::from);
-            let is_full = |running: &mut usize| *running > 0 && *running + weight > capacity;
+            let is_full = |running: &mut usize| *running > 0 && *running + weight > capacity();
             let _first = QUEUE.lock().expect("no holder panics");
             let running = WEIGHT_RUNNING.lock().expect("no holder panics");
             *TEST_ENDED.wait_while(running, is_full).expect("no holder panics") += weight;

@@ -27,7 +27,7 @@ fn is_empty(dir: &Path) -> bool {
 
 #[test]
 fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
-    raftdeck_test_support::admission::under_load();
+    raftdeck_test_support::admission::alone();
     let dir = raftdeck_test_support::folder::TestFolder::in_memory();
     let arguments =
         ["--workload", "w1,w3", "--clients", "8", "--payload", "64", "--seconds", "1", "--limits", "--json"];
@@ -65,6 +65,7 @@ fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
 
 #[test]
 fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
+    raftdeck_test_support::admission::under_load();
     let dir = raftdeck_test_support::folder::TestFolder::in_memory();
     let mut call =
         bench(dir.path(), &["--seconds", "600"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();

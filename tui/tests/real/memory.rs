@@ -92,9 +92,16 @@ async fn requests_in_flight_count_towards_the_limit() {
         futures_util::future::join_all(puts).await.into_iter().partition(Result::is_ok);
     assert!((1..=18).contains(&accepted.len()), "{} MB were accepted", accepted.len());
     assert!(refused.contains(&Err(Code::ResourceExhausted)), "{refused:?}");
+    // A put that has timed out may be stored too, so the store says how much is left.
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), count_only: true, ..RangeRequest::default() };
     for number in accepted.len()..17 {
-        let again = async || Ok(keys.clone().put(put(40 + number, 1_000_000)).await?);
-        wait_for("the rest of the memory is used", WITHIN, again).await;
+        wait_for("the rest of the memory is used", WITHIN, async || {
+            if keys.clone().range(all.clone()).await?.get_ref().count < 17 {
+                keys.clone().put(put(40 + number, 1_000_000)).await?;
+            }
+            Ok(())
+        })
+        .await;
     }
 }
 
