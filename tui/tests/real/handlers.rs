@@ -15,8 +15,6 @@ use raftdeck_test_support::{
 
 use super::WITHIN;
 
-/// These tests count attempts, so no lease may end because the machine is busy.
-
 fn with_script(script: &str) -> Cluster {
     Cluster::start(1, &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n"))
 }
