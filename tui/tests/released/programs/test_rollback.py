@@ -1,5 +1,6 @@
 """Each release's node, started on today's data, exits and leaves every file as it was."""
 
+import re
 import subprocess
 
 import pytest
@@ -21,7 +22,7 @@ def test_an_older_node_refuses_newer_data(own_cluster, release, groups, end):
     cluster.run("snapshot", "n1")
     member = cluster.json("members")["members"][0]
     # The file has only the settings that the release knows.
-    text = f"cluster_id = '{cluster.status()['cluster_id']}'\n"
+    text = re.search(r"cluster_id = .*\n", (cluster.folder / "cluster.toml").read_text())[0]
     text += f"[[nodes]]\nid = 1\napi = '{member['api']}'\npeer = '{member['peer']}'\n"
     if release != "0.1.0":
         text += f"[groups]\ncount = {groups}\nreplicas = 1\n"
