@@ -92,3 +92,23 @@ tests:
             exp_annotations: { summary: No complete backup in the last 26 hours }
           - exp_labels: { job: pods, cluster: never, severity: warning }
             exp_annotations: { summary: No complete backup in the last 26 hours }
+
+  - name: the problem of a queue is one alert across a failover, and other causes have theirs
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_build_info{job="pods",instance="n2",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="backlog",severity="warning",queue="mail"}', values: 1x5 stale }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n2",cause="backlog",severity="warning",queue="mail"}', values: _x6 1x10 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n2",cause="corrupt",severity="critical",member="n2"}', values: 1x10 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftdeckJobsWait
+        exp_alerts:
+          - exp_labels: { job: pods, cluster: shop, cause: backlog, severity: warning, queue: mail }
+            exp_annotations: { summary: "Queue mail does not keep up: backlog", description: "`raftdeck status` has the remedy." }
+      - eval_time: 6m
+        alertname: RaftdeckProblem
+        exp_alerts:
+          - exp_labels: { job: pods, cluster: shop, cause: corrupt, severity: critical, member: n2 }
+            exp_annotations: { summary: "n2: corrupt", description: "`raftdeck status` has the remedy." }

@@ -117,7 +117,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is low on disk space"
-          description: If a majority of the nodes is, submits are refused. `raftdeck purge` deletes finished jobs.
+          description: If a majority of the nodes is, submits are refused. `raftdeck purge --state completed` deletes completed jobs.
 
       - alert: RaftdeckMemoryIsFilling
         expr: raftdeck_memory_used_bytes > 0.8 * raftdeck_memory_limit_bytes
@@ -166,24 +166,33 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} injected faults; `raftdeck heal` ends them"
 
-      - alert: RaftdeckJobsWait
+      # The diagnosis of the nodes, with its severity. An alert goes on when another node takes over.
+      - record: raftdeck:problem
         expr: >-
-          max by (job, namespace, cluster, exported_cluster, queue)
-          (raftdeck_job_oldest_waiting_seconds * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) > 600
-        for: 5m
-        labels: { severity: warning }
+          group by (job, namespace, cluster, exported_cluster, cause, severity, member, queue, handler, schedule, worker, user)
+          (raftdeck_problem_active * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+
+      - alert: RaftdeckJobsWait
+        expr: raftdeck:problem{cause=~"no_worker|job_stuck|paused|throttled|held_by_keys|backlog|queue_full"}
+        for: 1m
         annotations:
-          summary: "A job of queue {{ $labels.queue }} has been waiting for {{ $value | humanizeDuration }}"
-          description: There are too few workers, none for its handler, or the queue has a limit.
+          summary: "Queue {{ $labels.queue }} does not keep up: {{ $labels.cause }}"
+          description: "`raftdeck status` has the remedy."
 
       - alert: RaftdeckJobsFail
-        expr: >-
-          sum by (job, namespace, cluster, exported_cluster, queue, handler)
-          (rate(raftdeck_job_attempts_total{outcome="failed"}[10m]) * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
-          / sum by (job, namespace, cluster, exported_cluster, queue, handler)
-          (rate(raftdeck_job_attempts_total[10m]) * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) > 0.5
-        for: 10m
-        labels: { severity: warning }
+        expr: raftdeck:problem{cause=~"handler_failing|jobs_discarded|worker_failing|poison_job|schedule_failing"}
+        for: 1m
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the attempts of {{ $labels.handler }} in queue {{ $labels.queue }} fail"
-          description: "`raftdeck jobs --summary` counts their errors."
+          summary: "Jobs of {{ $labels.handler }} in queue {{ $labels.queue }} fail: {{ $labels.cause }}"
+          description: "`raftdeck status` has the remedy."
+
+      # All causes of nodes and users that no rule above covers.
+      - alert: RaftdeckProblem
+        expr: >-
+          raftdeck:problem{queue="",
+          cause!~"closed_port|no_answer|cut_off|frequent_elections|unknown_outcomes|slow_link|disk_filling|memory",
+          cause!~"resyncing|clock_skew|certificate_expires|backup_overdue|fault_injected"}
+        for: 1m
+        annotations:
+          summary: "{{ $labels.member }}{{ $labels.user }}: {{ $labels.cause }}"
+          description: "`raftdeck status` has the remedy."

@@ -11,7 +11,7 @@ from programs import Programs
 PAGE = "docs/reference/commands.md"
 
 # Each command repeats these sections of the program's help.
-INHERITED = ("Global options", "Console")
+INHERITED = ("Global options", "Console", "Changes")
 
 
 def escaped(text: str) -> str:

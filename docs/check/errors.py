@@ -7,7 +7,7 @@ import pages
 import repository
 
 PAGE = "docs/reference/grpc-and-errors.md"
-TROUBLESHOOTING = "docs/operations/troubleshooting.md"
+PROBLEMS = "docs/reference/problems.md"
 
 # The constructors of `tonic::Status` that make an error.
 STATUS = re.compile(
@@ -33,5 +33,6 @@ def check() -> Iterator[str]:
     yield from pages.differences(PAGE, "header", pages.names(pages.section(PAGE, "Headers")), headers)
 
     causes = [cause.lower() for cause in re.findall(r"PROBLEM_CAUSE_(\w+) = [1-9]", protos)]
-    documented = pages.names(pages.section(TROUBLESHOOTING, "By cause"))
-    yield from pages.differences(TROUBLESHOOTING, "cause", documented, causes)
+    causes += ["unspecified", *re.findall(r'name: "(\w+)"', repository.read("node/diagnosis/src/kind.rs"))]
+    documented = pages.names(pages.section(PROBLEMS, "Causes"))
+    yield from pages.differences(PROBLEMS, "cause", documented, causes)

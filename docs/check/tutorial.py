@@ -81,7 +81,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     open_confirmation(terminal, "x")
     terminal.press("y")
     terminal.expect("2 links cut for")
-    terminal.expect(rf"(?!{isolated})n\d +LEADER")
+    terminal.expect(rf"(?!{isolated})n\d A +LEADER")
     yield "partition"
     terminal.press("H")
     terminal.expect("healed")

@@ -19,8 +19,10 @@ draw votes 80x24 1700ms '3'
 draw split 120x40 5100ms ''
 draw split-80x24 80x24 5100ms ''
 
+RAFTDECK=$program ./slow-motion.sh
+
 # Lessons run in the simulator, which gives the same result every time.
-for lesson in leader-dies split-brain how-an-entry-is-committed; do
+for lesson in split-brain how-an-entry-is-committed; do
   rm -f "$lesson.svg"
   "$program" --config /dev/null --theme dark learn "$lesson" --svg "$lesson.svg"
 done

@@ -18,7 +18,7 @@ use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::founding::Standing, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
     client::{Credentials, Dial, admin},
-    cluster::ClusterFile,
+    cluster::{ClusterFile, JobSettings},
     wire,
 };
 use tokio::time::timeout;
@@ -92,6 +92,12 @@ impl NodeContext {
     /// This node's file, with the settings of the log in place of its own.
     pub(crate) fn effective_file(&self) -> Arc<ClusterFile> {
         self.config.borrow().effective()
+    }
+
+    /// The rules for the finished jobs of the selected group.
+    pub(crate) fn retention(&self) -> JobSettings {
+        let format = self.handle.replica_state().borrow().format;
+        self.config.borrow().retention(format)
     }
 
     /// Asks another node for its status.

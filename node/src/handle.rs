@@ -12,6 +12,7 @@ use std::sync::{
 use bytes::Bytes;
 use raftdeck_access::Users;
 use raftdeck_keys::Auth;
+use raftdeck_machine::LogFormat;
 use raftdeck_placement::{Lineage, Table};
 use raftdeck_raft::{Envelope, Index, NodeId};
 pub use raftdeck_replica::scheduler::{Control, Proposal};
@@ -108,10 +109,14 @@ pub struct ReplicaState {
     pub in_touch: bool,
     /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
     pub is_refilling: bool,
+    /// Its own disk stores no entries.
+    pub is_disk_stalled: bool,
+    pub is_commit_stalled: bool,
     /// The replica was emptied while the node runs, and has not reached its earlier state again.
     pub is_set_back: bool,
     /// The entry that began an operation on keys which continues in pieces.
     pub keys_in_flight: Option<u64>,
+    pub format: LogFormat,
     /// See [`Replica::replicates_audit`].
     pub replicates_audit: bool,
     pub health: Health,

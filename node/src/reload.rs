@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use raftdeck_replica::config::{ConfigSources, Reference};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterFileError, ClusterSettings, Given, RetentionScope},
     system::HAS_PRLIMIT,
@@ -57,6 +58,8 @@ pub struct Reloader {
     started_with: Arc<ClusterFile>,
     current: watch::Sender<Arc<ClusterFile>>,
     tls: Option<Arc<Tls>>,
+    /// A worker has none.
+    config: Option<watch::Sender<ConfigSources>>,
     /// Reloads take turns, so that an older file never replaces a newer one.
     turn: Arc<tokio::sync::Mutex<()>>,
     error: Mutex<Option<String>>,
@@ -67,9 +70,10 @@ impl Reloader {
         source: FileSource,
         current: watch::Sender<Arc<ClusterFile>>,
         tls: Option<Arc<Tls>>,
+        config: Option<watch::Sender<ConfigSources>>,
     ) -> Arc<Reloader> {
         let started_with = Arc::clone(&current.borrow());
-        Arc::new(Reloader { source, started_with, current, tls, turn: Arc::default(), error: Mutex::default() })
+        Arc::new(Reloader { source, started_with, current, tls, config, turn: Arc::default(), error: Mutex::default() })
     }
 
     /// Says why the files of this machine are not in use.
@@ -92,7 +96,9 @@ impl Reloader {
         let reloading = spawn_blocking(move || {
             let outcome = self.replace();
             match &outcome {
-                Ok(reply) if reply.needs_restart.is_empty() => info!("{}", reply.summary()),
+                Ok(reply) if reply.needs_restart.is_empty() && reply.needs_apply.is_empty() => {
+                    info!("{}", reply.summary());
+                }
                 Ok(reply) => warn!("{}", reply.summary()),
                 Err(why) => error!("the reload has failed, and nothing has changed: {why}"),
             }
@@ -120,6 +126,14 @@ impl Reloader {
             }
         }
         reply.removed.extend(before.handlers.keys().filter(|name| !file.handlers.contains_key(*name)).cloned());
+        if let Some(config) = &self.config {
+            config.send_modify(|config| config.set_file(file));
+            let config = config.borrow();
+            if let Some((Reference::Log, differences)) = config.deviation() {
+                let pending = if config.is_applied() { &mut reply.needs_apply } else { &mut reply.needs_majority };
+                pending.extend(differences.into_iter().map(|difference| difference.setting));
+            }
+        }
         Ok(reply)
     }
 

@@ -80,7 +80,7 @@ async fn next(events: &mut Streaming<ObserveEvent>) -> Event {
 async fn next_observations(events: &mut Streaming<ObserveEvent>) -> Vec<wire::Observation> {
     loop {
         match next(events).await {
-            Event::Observations(wire::Observations { list }) => return list,
+            Event::Observations(wire::Observations { list, .. }) => return list,
             Event::Status(_) | Event::StillHere(_) => {}
             other => panic!("{other:?}"),
         }
@@ -291,7 +291,7 @@ async fn past_observations_are_sent_at_once_on_an_idle_node() {
         let mut seq = 0;
         while seq < newest.observation_seq {
             match next(&mut events).await {
-                Event::Observations(wire::Observations { list }) => {
+                Event::Observations(wire::Observations { list, .. }) => {
                     assert!(list.iter().map(|observation| observation.seq).eq(seq + 1..=seq + list.len() as u64));
                     seq += list.len() as u64;
                 }
@@ -307,7 +307,7 @@ async fn past_observations_are_sent_at_once_on_an_idle_node() {
     let (mut seen, mut is_alive) = (0, false);
     while !is_alive {
         match next(&mut events).await {
-            Event::Observations(wire::Observations { list }) => seen = list[list.len() - 1].seq,
+            Event::Observations(wire::Observations { list, .. }) => seen = list[list.len() - 1].seq,
             Event::Status(status) => assert!(status.observation_seq >= seen, "{} {seen}", status.observation_seq),
             Event::StillHere(at_ms) => is_alive = at_ms > 0,
             other => panic!("{other:?}"),

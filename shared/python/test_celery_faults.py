@@ -1,5 +1,6 @@
 """Tests what becomes of tasks and their jobs when something fails. Each test has an application of its own."""
 
+import json
 import os
 import random
 import signal
@@ -7,28 +8,15 @@ import signal
 import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
-from celery_workers import Workers, children, other_app
+from celery_workers import Application, children, other_app
 from kombu.exceptions import EncodeError
 from local_cluster import TIMEOUT, until
-from raftdeck import Client, Refused, keys_pb2, wire
-from raftdeck.celery import broadcasts, messages
+from raftdeck import Client, Refused, Unknown, keys_pb2, wire
+from raftdeck.celery import broadcasts, framing, messages
+from raftdeck.celery.publisher import Publisher
 from raftdeck.celery.settings import Settings
 from raftdeck.keys import Keys
 from raftdeck.testing import TemporaryNode
-
-
-class Application(Workers):
-    """Sends the tasks of `celery_app` by their names."""
-
-    def __init__(self, url, **settings):
-        super().__init__(url, settings)
-        self.app = other_app(url, **settings)
-
-    def task(self, name, *arguments, **options):
-        return self.app.signature(f"celery_app.{name}", arguments, **options)
-
-    def start(self, *options):
-        return super().start("-Q", "celery", "-c", "1", *options)
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +33,10 @@ def application(node, name, cleanup):
 def job_of(client, result):
     (job,) = client.jobs(query=f"unique:{result.id}/*")
     return job
+
+
+def has_started(client, result):
+    return any(step.name == "started" for step in client.get(job_of(client, result).id).progress.steps)
 
 
 @pytest.mark.parametrize(("pool", "is_late"), [("prefork", False), ("gevent", True), ("eventlet", False)])
@@ -92,14 +84,14 @@ def test_a_worker_that_is_asked_while_it_starts_lists_the_scheduled_tasks(applic
 
 @pytest.mark.parametrize(("is_late", "crashes"), [(True, 2), (False, 1)])
 def test_a_task_that_kills_its_machine_fails_alone(node, application, is_late, crashes):
-    own = application("max_attempts=2&lease=2", task_acks_late=is_late)
-    guilty = own.task("hold").delay()
+    own = application("max_attempts=2&lease=2&isolate=true", task_acks_late=is_late)
+    guilty = own.task("hold").on_error(own.task("errback")).delay()
     others = group(own.task("add", n, n) for n in range(3)).delay()
     queue = job_of(node.client, guilty).queue
     for crash in range(crashes):
         worker = own.start()
         until(lambda crash=crash: own.runs().count("hold") > crash)
-        until(lambda: is_late or node.client.get(job_of(node.client, guilty).id).progress.steps)
+        until(lambda crash=crash: crash + 1 < crashes or has_started(node.client, guilty))
         node.client.pause(queue)
         if crash:  # The worker gives the other suspects back.
             until(lambda: node.client.count("running", queue=queue) == 1)
@@ -107,10 +99,107 @@ def test_a_task_that_kills_its_machine_fails_alone(node, application, is_late, c
         node.client.resume(queue)
     own.start()
     assert others.get(TIMEOUT) == [0, 2, 4]
-    with pytest.raises(WorkerLostError):
-        guilty.get(TIMEOUT)
+    with pytest.raises(WorkerLostError, match="outcome is unknown"):
+        guilty.get(2 * TIMEOUT)
     assert node.client.wait(job_of(node.client, guilty).id, TIMEOUT).state == wire.JOB_STATE_DISCARDED
-    assert own.runs().count("hold") == crashes
+    assert own.runs().count("hold") == crashes and "WorkerLostError" not in own.runs()
+
+
+def test_a_crash_that_the_keeper_saw_runs_the_error_callback(node, application):
+    own = application(task_acks_late=False)
+    result = own.task("hold").on_error(own.task("errback")).delay()
+    worker = own.start()
+    until(lambda: own.runs() and has_started(node.client, result))
+    own.kill(worker, with_keeper=False)
+    own.start()
+    job = node.client.wait(job_of(node.client, result).id, TIMEOUT)
+    assert "crashed" in job.error and own.runs() == ["hold", "WorkerLostError"]
+
+
+def test_a_started_task_does_not_expire_and_a_terminated_one_can_be_retried(node, application):
+    own = application("lease=3", task_acks_late=False)
+    worker = own.start()
+    own.task("add", 1, 1).delay().get(TIMEOUT)
+    result = own.task("hold", expires=8).delay()
+    until(lambda: "hold" in own.runs() and has_started(node.client, result))
+    own.kill(worker)
+    own.start()
+    job = job_of(node.client, result).id
+    until(lambda: len(node.client.get(job).progress.log) >= 3)  # It has waited for three leases.
+    assert result.state == "PENDING"
+    unlimited = own.task("hold").delay()
+    until(lambda: has_started(node.client, unlimited))
+    node.client.terminate(job_of(node.client, unlimited).id)
+    node.client.retry(job_of(node.client, unlimited).id)
+    until(lambda: own.runs().count("hold") == 3)
+    job = job_of(node.client, unlimited).id
+    until(lambda: [step.value for step in node.client.get(job).progress.steps] == [b"2"])
+    own.kill(own.processes[-1])
+    own.start()
+    until(lambda: node.client.get(job).progress.log)  # The retry, too, runs at most once.
+    assert own.runs().count("hold") == 3
+
+
+def test_a_cancel_stops_a_task_during_a_warm_shutdown(node, application):
+    own = application("lease=4")
+    result = own.task("hold").delay()
+    worker = own.start()
+    until(own.runs)
+    worker.terminate()
+    node.client.terminate(job_of(node.client, result).id)
+    worker.wait(TIMEOUT)
+    assert result.state == "REVOKED"
+
+
+def test_a_cold_shutdown_gives_the_task_of_a_greenlet_back(application):
+    own = application()
+    own.task("hold").delay()
+    worker = own.start("--pool", "gevent")
+    until(own.runs)
+    worker.send_signal(signal.SIGQUIT)
+    own.start()
+    until(lambda: own.runs() == ["hold", "hold"])
+
+
+def test_a_strategy_that_answers_messages_itself_settles_their_jobs(node, application):
+    own = application()
+    own.start()
+    results = [own.task("answered", method).delay() for method in ("ack", "reject")] + [own.task("absent").delay()]
+    jobs = [node.client.wait(job_of(node.client, result).id, TIMEOUT) for result in results]
+    assert [job.state for job in jobs] == [wire.JOB_STATE_COMPLETED, *[wire.JOB_STATE_DISCARDED] * 2]
+    assert jobs[2].error == "NotRegistered: this worker has no task 'celery_app.absent'"
+
+
+def test_a_finished_task_keeps_no_key_and_is_not_sent_again(node, application, monkeypatch):
+    submit = Publisher._submit
+
+    def finish_before_the_reply(publisher, job, timeout):
+        monkeypatch.undo()
+        submit(publisher, job, timeout)
+        node.client.cancel_all(f"unique:{job.unique.key}")
+        raise Unknown("the reply is lost")
+
+    monkeypatch.setattr(Publisher, "_submit", finish_before_the_reply)
+    job = job_of(node.client, application().task("add", 1, 1).delay())
+    assert not node.client.submit("echo", queue=job.queue, unique=job.unique_key).duplicate
+
+
+def test_a_second_run_does_not_repeat_a_task_that_has_finished(node, application):
+    own = application()
+    own.start("-c", "2")
+    sent = own.task("sends_and_requeues", True).delay().get(TIMEOUT)
+    assert node.client.count(query=f"unique:{sent}/*") == 1
+
+
+def test_a_prefixed_worker_obeys_release_0_3_and_no_other_application(raftdeck_node, cleanup, monkeypatch):
+    own = cleanup.enter_context(Application(raftdeck_node.url, broker_transport_options={"global_keyprefix": "shop:"}))
+    own.start()
+    until(lambda: own.app.control.ping(["w0@test"]))
+    unnamed = other_app(raftdeck_node.url)
+    unnamed.control.revoke("foreign")
+    monkeypatch.setattr(broadcasts, "KEPT", None)  # as that release writes
+    unnamed.control.revoke("old")
+    assert unnamed.control.inspect(["w0@test"], timeout=TIMEOUT).revoked() == {"w0@test": ["old"]}
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads"])
@@ -240,7 +329,8 @@ def test_a_limited_user_runs_a_worker_that_reports_no_secret(own_cluster, cleanu
         Keys(client).call(keys_pb2.RangeRequest(key=b"celery/queues/celery2/tasks/a"))
 
 
-def test_urls_and_broadcasts_are_read_or_refused_whatever_they_hold():
+def test_urls_and_broadcasts_are_read_or_refused_whatever_they_hold(monkeypatch):
+    monkeypatch.setattr(framing, "VALUE_BYTES_MAX", 40)
     words = ["n1:7101", "[::1]:1", ",", "/", "?", "&", "=", "lease", "5", "0", "%2F", "ü", "{a}", "@", "x" * 50]
     for seed in range(1000):
         draw = random.Random(seed)
@@ -251,6 +341,19 @@ def test_urls_and_broadcasts_are_read_or_refused_whatever_they_hold():
             assert str(error).startswith("expected"), seed
         bodies = [draw.randbytes(draw.randrange(20)) for _ in range(draw.randint(1, 4))]
         encoded = [messages.encode({"body": body, "properties": {"delivery_info": {}}}) for body in bodies]
-        (value,) = broadcasts._packed(encoded)
-        assert [message["body"] for message in broadcasts._unpacked(value)] == bodies, seed
-        assert len(broadcasts._unpacked(value[: draw.randrange(len(value))])) <= len(bodies), seed
+        of_0_4 = b"\0" + b"".join(len(value).to_bytes(4, "big") + value for value in encoded)
+        pieces = [piece for value in encoded for piece in framing.pieces(value) for _ in range(draw.randint(1, 2))]
+        for values in [of_0_4], pieces:
+            reader = framing.Reader()
+            assert [message["body"] for value in values for message in reader.read(value)] == bodies, seed
+            assert len(reader.read(values[0][: draw.randrange(len(values[0]))])) <= len(bodies), seed
+
+
+def test_a_backlog_of_events_is_merged_into_lists_that_any_monitor_reads():
+    def event(key, body):
+        properties = {"delivery_info": {"routing_key": key}}
+        return messages.encode({"body": json.dumps(body), "content-type": "application/json", "properties": properties})
+
+    values = [event("task.started", {"n": n}) for n in range(30)] + [event("task.multi", [{"n": 30}, {"n": 31}])]
+    merged = framing.merged_events([*values, event("worker.heartbeat", {})])
+    assert [json.loads(messages.decode(value)["body"]) for value in merged] == [[{"n": n} for n in range(32)], {}]

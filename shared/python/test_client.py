@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from local_cluster import TIMEOUT, until
 from raftdeck import AsyncClient, Client, Discard, LockLost, Refused, Worker, wire
+from raftdeck.options import NAMES
 from test_processes import FORKS
 
 HERE = Path(__file__).resolve().parent
@@ -147,6 +148,26 @@ def test_a_retry_revives_dependents_which_get_the_results_of_their_parents(clien
     assert [client.wait(job, TIMEOUT).result for job in (both, of_batch)] == [b"1112", b"7"]
     assert client.get(by_hand).state == wire.JOB_STATE_CANCELLED
     assert [job.id for job in client.jobs(batch="firsts")] == [first]
+
+
+def test_a_retry_reports_a_dependent_that_stays_cancelled(client):
+    first, second = (client.submit("echo", events="never").id for _ in range(2))
+    child = client.submit("echo", after=[wire.After(job=first), wire.After(job=second)]).id
+    client.cancel(first)
+    client.cancel(second)
+    assert client.wait(child, TIMEOUT).state == wire.JOB_STATE_CANCELLED
+    assert f"depends on job {second}" in client.retry(first, dependents=True).refused
+
+
+def test_a_job_that_expires_before_it_is_due_is_taken_with_a_warning(client, caplog):
+    client.submit("echo", delay_ms=60_000, expires_ms=120_000)
+    assert "will never run" not in caplog.text
+    job = client.submit("echo", delay_ms=60_000, expires_ms=1_000)
+    assert f"job {job.id} will never run" in caplog.text
+
+
+def test_every_field_of_a_new_job_is_an_option():
+    assert set(wire.NewJob.DESCRIPTOR.fields_by_name) - set(NAMES) == {"handler", "payload"}
 
 
 def test_a_retry_with_force_does_not_wait(client):

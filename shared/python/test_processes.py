@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Refused, Worker, wire
+from raftdeck import AsyncClient, Refused, Worker, keeper, wire
 from test_worker import events
 
 FORKS = """
@@ -46,7 +46,8 @@ import ctypes, multiprocessing, os, sys, time
 import raftdeck.worker
 from raftdeck import Client, Worker
 raftdeck.worker.STUCK_AFTER = 0.1
-worker = Worker(Client(sys.argv[1]), concurrency=8 if {"gil", "crash"} & {*sys.argv} else 1, lease=3, grace=600)
+concurrency, lease = {"gil": (8, 6), "crash": (8, 30)}.get(sys.argv[-1], (1, 3))
+worker = Worker(Client(sys.argv[1]), concurrency=concurrency, lease=lease, grace=600)
 
 def pool(job):
     with multiprocessing.get_context("fork").Pool(2) as processes:
@@ -139,10 +140,18 @@ def test_a_handler_that_holds_the_gil_keeps_its_lease(client, name, spawn):
     spawn(name, "gil")
     # They come with one claim.
     client.pause("gil")
-    jobs = [client.submit(name, seconds, queue="gil").id for seconds in ("7", "0", "0", "0")]
+    jobs = [client.submit(name, seconds, queue="gil").id for seconds in ("13", "0", "0", "0")]
     client.resume("gil")
     for job in jobs:
         assert events(client.wait(job, TIMEOUT)) == ["submitted", "claimed", "completed"]
+
+
+def test_no_job_is_claimed_before_the_keeper_runs(monkeypatch, tmp_path, start, run_job):
+    started = tmp_path / "started"
+    slow_start = f"import time\ntime.sleep(3)\nopen({str(started)!r}, 'w').close()\n"
+    monkeypatch.setattr(keeper, "PROGRAM", slow_start + keeper.PROGRAM)
+    start(lambda job: started.exists())
+    assert run_job().result == b"true"
 
 
 def test_a_worker_that_is_suspended_or_killed_loses_its_lease(client, name, spawn):

@@ -21,6 +21,7 @@ pub mod decoding;
 pub mod describe;
 pub mod etcd;
 pub mod faults;
+mod group_replies;
 pub mod groups;
 pub mod identity;
 pub mod ids;

@@ -14,6 +14,24 @@ pub const STILL_HERE_EVERY: std::time::Duration = std::time::Duration::from_mill
 /// The unit of disk space in settings and texts, in bytes.
 pub const MB: u64 = 1_000_000;
 
+impl NewJob {
+    /// Whether the job would be discarded without an attempt, if it were submitted at `now_ms`.
+    #[must_use]
+    pub fn expires_before_due(&self, now_ms: u64) -> bool {
+        let wait_ms = self.run_at_ms.map_or(self.delay_ms, |run_at_ms| run_at_ms.saturating_sub(now_ms));
+        self.expires_ms.is_some_and(|expires_ms| expires_ms < wait_ms)
+    }
+}
+
+impl Submitted {
+    /// What is doubtful about the job, although it was accepted.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        self.expires_before_due
+            .then(|| format!("job {} will never run: its expiry counts from the submit, and it is due later", self.id))
+    }
+}
+
 impl ReloadReply {
     /// Says in one line what a reload has done.
     #[must_use]
@@ -23,6 +41,8 @@ impl ReloadReply {
             ("handlers changed", &self.changed),
             ("handlers removed", &self.removed),
             ("a restart is needed for", &self.needs_restart),
+            ("in effect once the files of a majority of the voters agree", &self.needs_majority),
+            ("without effect until `config apply`", &self.needs_apply),
         ];
         let mut text = "reloaded".to_owned();
         for (title, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
@@ -69,6 +89,11 @@ impl KeysSummary {
 impl DiskSpace {
     pub fn is_low(&self) -> bool {
         self.free_bytes < self.limit_bytes
+    }
+
+    /// Whether so many bytes more leave the floor free, which is half of the limit.
+    pub fn has_room_for(&self, bytes: u64) -> bool {
+        self.free_bytes >= bytes.saturating_add(self.limit_bytes / 2)
     }
 }
 

@@ -17,6 +17,7 @@ use crate::{
     data::{backup, recover, restore},
     jobs::{limits, list, load, queues, schedule, submit, workers},
     keys::{self, lock},
+    lists::{self, List},
     man,
     trials::{bench, chaos, demo, learn, scenario, sim},
     version,
@@ -57,8 +58,8 @@ static FIRST: &[Verb] = &[
         "Try it: start a throwaway cluster with sample jobs and open the console",
     ),
     Verb::of::<WithConsole<learn::Learn>>("learn", "List the lessons about Raft, or take one"),
-    Verb::of::<up::Up>("up", "Start a local cluster, or any of its nodes that are down"),
-    Verb::of::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
+    Verb::live::<up::Up>("up", "Start a local cluster, or any of its nodes that are down"),
+    Verb::bound::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
     Verb::of::<init::Init>(
         "init",
         "Prepare a deployment: write the cluster file, certificates, and a folder for each machine",
@@ -72,28 +73,48 @@ static FIRST: &[Verb] = &[
         "doctor",
         "Diagnose problems, suggest remedies, and collect a folder for a bug report, without secrets",
     ),
-    Verb::of::<submit::Submit>("submit", "Submit a job, or many"),
-    Verb::of::<schedule::Add>(
+    Verb::bound::<submit::Submit>("submit", "Submit a job, or many"),
+    Verb::bound::<schedule::Add>(
         "schedule add",
         "Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`",
     ),
     Verb::of::<schedule::List>("schedule list", "List schedules and their next runs"),
     Verb::of::<schedule::History>("schedule history", "List the last 1000 scheduled runs and their jobs"),
-    Verb::of::<schedule::Pause>("schedule pause", "Pause a schedule; runs that are due during the pause are skipped"),
-    Verb::of::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
-    Verb::of::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
-    Verb::of::<schedule::Backfill>("schedule backfill", "Submit jobs for past runs that have no job, at most 1000"),
+    Verb::bound::<schedule::Pause>(
+        "schedule pause",
+        "Pause a schedule; runs that are due during the pause are skipped",
+    ),
+    Verb::bound::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
+    Verb::bound::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
+    Verb::bound::<schedule::Backfill>("schedule backfill", "Submit jobs for past runs that have no job, at most 1000"),
     Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
     Verb::of::<list::ShowArgs>("job", "Show a job and its history"),
     Verb::of::<queues::Queues>("queues", "List queues with job counts"),
-    Verb::of::<limits::Limits>("limits", "List queue limits and job dependencies"),
+    Verb::of::<limits::Limits>("limits", "List queue limits, and the jobs that they hold back"),
     Verb::of::<workers::Workers>("workers", "List registered workers with their handlers and labels"),
+    Verb::of::<List<lists::Nodes>>("nodes", "List nodes with their addresses, versions, memory and disks"),
+    Verb::of::<List<lists::Problems>>("problems", "List what is wrong, and since when; `status` adds the remedies"),
+    Verb::of::<List<lists::Incidents>>(
+        "incidents",
+        "List the problems of the last 7 days, each with its start and end",
+    ),
+    Verb::of::<List<lists::Errors>>("errors", "List failed jobs, grouped by their errors"),
+    Verb::of::<List<lists::Throttled>>("throttled", "List the jobs that limits and ordering keys hold back"),
+    Verb::of::<List<lists::Entries>>("entries", "List the last 100 entries of a node's Raft log"),
+    Verb::of::<List<lists::Locks>>("locks", "List locks with their holders and waiters"),
+    Verb::of::<List<lists::Leases>>("leases", "List the leases of keys"),
+    Verb::of::<List<lists::Watches>>("watches", "List the keys that clients watch"),
+    Verb::of::<List<lists::Tokens>>("tokens", "List the tokens of all users"),
+    Verb::of::<List<lists::Backups>>("backups", "List when backups were taken, and by whom"),
+    Verb::of::<schedule::List>("schedules", "List schedules, as `schedule list` does"),
+    Verb::of::<user::List>("users", "List users, as `user list` does"),
+    Verb::of::<cert::List>("certificates", "List certificates, as `cert list` does"),
 ];
 
 /// These follow [`commands::VERBS`] in the palette and in completions.
 static LATER: &[Verb] = &[
     Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
-    Verb::of::<restore::Restore>(
+    Verb::bound::<restore::Restore>(
         "restore",
         "Restore a backup's jobs, keys and users into a new cluster; `up` then starts it",
     ),
@@ -101,55 +122,58 @@ static LATER: &[Verb] = &[
         "audit",
         "Show the audit log: operator requests with their time, user, address, arguments and outcome",
     ),
-    Verb::of::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
-    Verb::of::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
-    Verb::of::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
-    Verb::of::<cert::All>(
+    Verb::bound::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
+    Verb::bound::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
+    Verb::bound::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
+    Verb::bound::<cert::All>(
         "cert all",
         "Create a missing CA, and node and admin certificates that are missing or expiring",
     ),
-    Verb::of::<cert::Renew>("cert renew", "Reissue all certificates in the folder, with the same names and roles"),
+    Verb::bound::<cert::Renew>("cert renew", "Reissue all certificates in the folder, with the same names and roles"),
     Verb::of::<cert::Check>(
         "cert check",
         "Validate all certificates in the folder, including those from your own CA; exit with 1 if one cannot be used",
     ),
     Verb::of::<cert::List>("cert list", "List certificates, with their owners and when they expire"),
-    Verb::of::<user::Set>(
+    Verb::bound::<user::Set>(
         "user set",
         "Add a user, or replace its roles, queues and key prefixes; this also applies to certificates with its name",
     )
     .alias("add"),
     Verb::of::<user::List>("user list", "List users and the ids of their tokens"),
-    Verb::of::<user::Disable>(
+    Verb::bound::<user::Disable>(
         "user disable",
         "Lock a user out: revoke its tokens, and refuse certificates with its name until the next `user set`",
     ),
-    Verb::of::<user::Remove>(
+    Verb::bound::<user::Remove>(
         "user remove",
         "Remove a user and its tokens; certificates with its name get their own role back",
     ),
-    Verb::of::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
-    Verb::of::<user::RevokeToken>("token revoke", "Revoke a token"),
+    Verb::bound::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
+    Verb::bound::<user::RevokeToken>("token revoke", "Revoke a token"),
     Verb::of::<config::Show>("config show", "Show the settings in effect, and the addresses of the members"),
     Verb::of::<config::Diff>("config diff", "Compare the settings in effect with a file, or with the nodes' files"),
-    Verb::of::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
-    Verb::of::<config::Address>("config address", "Change the addresses of a member"),
-    Verb::of::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
+    Verb::bound::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
+    Verb::bound::<config::Address>("config address", "Change the addresses of a member"),
+    Verb::bound::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
     Verb::of::<share::List>("share list", "List each user's usage and limits"),
-    Verb::of::<share::Free>(
+    Verb::bound::<share::Free>(
         "share free",
         "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
     ),
-    Verb::of::<share::Remove>("share remove", "Remove the share of a user"),
-    Verb::of::<recover::Recover>(
+    Verb::bound::<share::Remove>("share remove", "Remove the share of a user"),
+    Verb::bound::<recover::Recover>(
         "recover",
         "Recover a group or a cluster from a surviving node after the majority is permanently lost",
     ),
-    Verb::of::<reload::Reload>("reload", "Make nodes read their handlers and certificates again, without a restart"),
+    Verb::live::<reload::Reload>("reload", "Make nodes read their handlers and certificates again, without a restart"),
     Verb::of::<faults::Faults>("faults", "List active and past faults, with their effect"),
     Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
-    Verb::of::<scenario::Run>("scenario", "Run a scenario on the running cluster and check its expectations"),
+    Verb::bound::<WithConsole<scenario::Run>>(
+        "scenario",
+        "Run a scenario on the running cluster and check its expectations",
+    ),
     Verb::of::<WithConsole<sim::Sim>>("sim", "Simulate a scenario, or many seeds of random faults"),
     Verb::of::<placement::Placement>(
         "placement",
@@ -157,23 +181,23 @@ static LATER: &[Verb] = &[
          Compares a hash ring with 64 virtual nodes per node, rendezvous hashing and a placement table: the replicas on \
          each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.",
     ),
-    Verb::of::<bench::Bench>("bench", "Benchmark a temporary cluster, or a running one"),
-    Verb::of::<load::LoadArgs>(
+    Verb::bound::<bench::Bench>("bench", "Benchmark a temporary cluster, or a running one"),
+    Verb::live::<load::LoadArgs>(
         "load",
         "Put a light, mixed load on a running cluster, and check that every job ends as it should",
     ),
-    Verb::of::<chaos::Chaos>("chaos", "Inject random faults while jobs run, check the result, and write a report"),
-    Verb::of::<lock::Lock>("lock", "Run a command while holding a lock"),
-    Verb::of::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
+    Verb::bound::<chaos::Chaos>("chaos", "Inject random faults while jobs run, check the result, and write a report"),
+    Verb::bound::<lock::Lock>("lock", "Run a command while holding a lock"),
+    Verb::bound::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
     Verb::of::<WithConsole<console::BareKeys>>(
         "keys",
         "Read, write and watch coordination keys\n\n\
          Without a command, lists the key bindings of the console, as `bindings` does.",
     ),
     Verb::of::<keys::Get>("keys get", "Print keys with their values"),
-    Verb::of::<keys::put::Put>("keys put", "Set a key; with a command, the key exists only while the command runs"),
-    Verb::of::<keys::delete::Delete>("keys delete", "Delete keys"),
-    Verb::of::<keys::revoke::Revoke>("keys revoke", "Revoke a lease and delete its keys"),
+    Verb::bound::<keys::put::Put>("keys put", "Set a key; with a command, the key exists only while the command runs"),
+    Verb::bound::<keys::delete::Delete>("keys delete", "Delete keys"),
+    Verb::bound::<keys::revoke::Revoke>("keys revoke", "Revoke a lease and delete its keys"),
     Verb::of::<keys::Watch>("keys watch", "Watch keys and print each change"),
     Verb::of::<keys::Services>("services", "List services and their addresses: the keys below services/"),
     Verb::of::<WithConsole<console::Bindings>>("bindings", "List console key bindings"),

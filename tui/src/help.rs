@@ -1,6 +1,7 @@
 //! The help of the whole tool: its commands by topic, at the width of the terminal.
 
-use clap::CommandFactory as _;
+use clap::{CommandFactory as _, error::ContextKind};
+use raftdeck_control::failure::usage_line;
 
 use crate::args::Cli;
 
@@ -8,7 +9,10 @@ use crate::args::Cli;
 pub const TOPICS: [(&str, &[&str]); 9] = [
     (
         "Cluster",
-        &["demo", "console", "up", "down", "init", "config", "reload", "restart", "status", "logs", "watch", "doctor"],
+        &[
+            "demo", "console", "up", "down", "init", "config", "reload", "restart", "status", "nodes", "problems",
+            "logs", "watch", "doctor",
+        ],
     ),
     (
         "Jobs and queues",
@@ -16,6 +20,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
             "submit",
             "jobs",
             "job",
+            "errors",
             "cancel",
             "terminate",
             "retry",
@@ -23,23 +28,35 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
             "unsuspend",
             "purge",
             "schedule",
+            "schedules",
             "event",
             "queues",
             "pause",
             "resume",
             "limit",
             "limits",
+            "throttled",
             "workers",
             "quiet",
         ],
     ),
-    ("Coordination", &["lock", "elect", "keys", "services"]),
-    ("Members", &["members", "add", "remove", "transfer", "groups", "drain", "move"]),
-    ("Security", &["cert", "user", "token", "share", "audit"]),
-    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
-    ("Data", &["backup", "restore", "recover", "snapshot"]),
+    ("Coordination", &["lock", "elect", "keys", "services", "locks", "leases", "watches"]),
+    ("Members", &["members", "add", "remove", "transfer", "groups", "entries", "drain", "move"]),
+    ("Security", &["cert", "certificates", "user", "users", "token", "tokens", "share", "audit"]),
+    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "incidents", "heal", "chaos"]),
+    ("Data", &["backup", "backups", "restore", "recover", "snapshot"]),
     ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),
     ("This program", &["bindings", "completions", "man", "version"]),
+];
+
+const FIRST_STEPS: &str = "  raftdeck demo                   try a throwaway cluster in the console
+  raftdeck up                     start a local cluster that keeps its data
+  raftdeck submit echo hi --wait  run a job on it";
+
+/// Words that are no commands, because they could mean several.
+const ADVICE: [(&[&str], &str); 2] = [
+    (&["stop", "crash"], "`raftdeck kill NODE` ends one node, and `raftdeck down` stops all local nodes"),
+    (&["start"], "`raftdeck restart NODE` starts one local node, and `raftdeck up` all"),
 ];
 
 const OTHER: &str = "Other commands";
@@ -70,9 +87,19 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     });
     let topics: String = topics.collect();
     command.help_template(format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{topics}{heading}Options:{heading:#}\n{{options}}\n\n\
+        "{{about-with-newline}}\n{heading}First steps:{heading:#}\n{FIRST_STEPS}\n\n\
+         {{usage-heading}} {{usage}}\n\n{topics}{heading}Options:{heading:#}\n{{options}}\n\n\
          `raftdeck help COMMAND` explains a command."
     ))
+}
+
+/// Says in one line what is wrong with a command line.
+pub fn refusal(error: &clap::Error) -> String {
+    let word = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
+    match ADVICE.iter().find(|(words, _)| words.contains(&&*word)) {
+        Some((_, advice)) => format!("there is no command {word}: {advice}"),
+        None => usage_line(error),
+    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub mod data;
 pub mod help;
 pub mod jobs;
 pub mod keys;
+pub mod lists;
 pub mod man;
 pub mod trials;
 pub mod version;
@@ -22,8 +23,8 @@ use std::process::ExitCode;
 use clap::{FromArgMatches as _, error::ErrorKind};
 use raftdeck_control::{
     cluster::{ClusterArgs, Target},
-    commands::{Command, Context, Impact},
-    failure::{self, Failure},
+    commands::{Command, Context, Impact, shell},
+    failure::Failure,
 };
 
 use crate::args::Cli;
@@ -49,7 +50,7 @@ pub fn main() -> ExitCode {
             let _ = error.print();
             Ok(())
         }
-        Err(error) => Err(Failure::Usage(failure::usage_line(&error))),
+        Err(error) => Err(Failure::Usage(help::refusal(&error))),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -73,11 +74,12 @@ fn apply_context(call: &mut Cli) -> Result<Option<String>, Failure> {
 
 fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
     let read_only = apply_context(&mut call)?.or(call.console_args.read_only.then(|| "--read-only".to_owned()));
-    let changes_cluster = command.is_some_and(|command| match command.verb.impact {
-        Impact::ReadOnly => false,
-        Impact::Changes(_) => true,
-        Impact::ChangesIfNamed => call.cluster_args.name_running(),
-    });
+    let changes_cluster =
+        command.filter(|command| command.changes_cluster()).is_some_and(|command| match command.verb.impact {
+            Impact::ReadOnly => false,
+            Impact::Changes(_) => true,
+            Impact::ChangesIfNamed => call.cluster_args.name_running(),
+        });
     if changes_cluster && let Some(what) = read_only {
         return Err(Failure::Usage(format!("{what} allows no command that changes the cluster")));
     }
@@ -96,7 +98,10 @@ fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
 
 async fn dispatch(call: Cli, command: Option<&Command>) -> Result<(), Failure> {
     match command {
-        Some(command) => command.execute(&Context::of_command_line(call.cluster_args, call.json)).await,
+        Some(command) => {
+            let context = Context::of_command_line(call.cluster_args, call.json, command.changes_cluster());
+            shell::run(command.clone(), &context).await
+        }
         // The console finds members that joined later by itself, and nodes that hang must not delay it.
         None => Ok(raftdeck_console::run(&Target::find(&call.cluster_args)?, &call.console_args).await?),
     }

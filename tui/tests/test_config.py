@@ -63,6 +63,22 @@ def test_files_that_differ_are_reported_and_any_handler_is_accepted(own_cluster:
     cluster.run("submit", "only_n3", "x", "--wait")
 
 
+def test_retention_follows_the_files_of_a_majority(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "3")
+    oldest, *_ = [str(cluster.json("submit", "echo", "x", "--wait")["id"]) for _ in range(5)]
+    file = edited(cluster, "keep_finished = 1000000", "keep_finished = 1")
+    restart_with(cluster, "n3", file)
+    lead(cluster, "n3")
+    for _ in range(2):
+        cluster.run("submit", "echo", "x", "--wait")
+        cluster.run("snapshot", "n3")
+    assert cluster.json("job", oldest)["state"] == "completed"
+
+    restart_with(cluster, "n2", file)
+    lead(cluster, "n1")
+    until(lambda: "there is no job" in cluster.call("job", oldest).stderr)
+
+
 def test_a_moved_node_is_found_by_nodes_with_old_files(own_cluster: Cluster) -> None:
     cluster = own_cluster.up("--nodes", "3")
 

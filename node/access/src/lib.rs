@@ -6,8 +6,10 @@
 
 pub mod audit;
 mod grant;
+mod identity;
 mod users;
 
 pub use self::grant::Grant;
+pub use self::identity::{Denial, Forwarded, Proof};
 pub use self::users::{Change, Op, Refusal, Reply, Token, User, Users};
 pub use raftdeck_types::Role;

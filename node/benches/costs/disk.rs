@@ -53,7 +53,7 @@ impl Append {
         };
         let hard = HardState { term: Term(1), ..HardState::default() };
         let entries = (from..=self.last).map(entry).collect();
-        Write { seq: WriteSeq(from), hard, start: None, from: Index(from), entries }
+        Write { seq: WriteSeq(from), hard, start: None, from: Index(from), entries, archived: 0 }
     }
 }
 

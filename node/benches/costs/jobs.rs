@@ -12,7 +12,7 @@ const STAMP_MS: u64 = 1_700_000_000_000;
 
 pub(crate) fn submit(jobs: usize) -> Op {
     let job = NewJob { handler: "bench".into(), payload: vec![7; 200].into(), ..NewJob::default() };
-    Op::Submit(Submit { jobs: vec![job; jobs] })
+    Op::Submit(Submit::of(vec![job; jobs]))
 }
 
 pub(crate) fn claim(jobs: u32) -> Op {
@@ -40,7 +40,7 @@ pub(crate) struct Bytes(Command);
 
 impl Bytes {
     pub(crate) fn new() -> Bytes {
-        let call = Call { op: submit(1).into(), session: None };
+        let call = Call::of(submit(1));
         Bytes(Command { stamp_ms: STAMP_MS, elapsed_ms: None, calls: vec![call; 64] })
     }
 }

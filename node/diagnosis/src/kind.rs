@@ -11,6 +11,14 @@ pub enum Severity {
 }
 
 impl Severity {
+    pub fn of(problem: &Problem) -> Severity {
+        match problem.critical {
+            Some(true) => Severity::Critical,
+            Some(false) => Severity::Warning,
+            None => Kind::of(problem).severity(),
+        }
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Severity::Warning => "warning",
@@ -25,9 +33,11 @@ pub enum Kind {
     NoQuorum,
     NoLeader,
     GroupLost,
+    CommitsStalled,
     /// One of the causes that have a number on the wire. That enum is closed, so all others go by name.
     Cause(ProblemCause),
     QuorumAtRisk,
+    Crashing,
     Unreachable,
     CutOff,
     Silent,
@@ -43,6 +53,7 @@ pub enum Kind {
     Diverged,
     ClockSkew,
     CertificateExpires,
+    TokenExpires,
     ReloadFailed,
     HandlerUnavailable,
     Removed,
@@ -60,7 +71,10 @@ pub enum Kind {
     NoWorker,
     WorkerLost,
     JobStuck,
+    PoisonJob,
+    WorkerFailing,
     HandlerFailing,
+    JobsDiscarded,
     Paused,
     Throttled,
     HeldByKeys,
@@ -74,7 +88,7 @@ struct Description {
     name: &'static str,
     severity: Severity,
     hint: &'static str,
-    remedy: &'static str,
+    advice: &'static str,
 }
 
 const DESCRIPTIONS: &[Description] = &[
@@ -83,301 +97,343 @@ const DESCRIPTIONS: &[Description] = &[
         name: "no_quorum",
         severity: Severity::Critical,
         hint: "bring the nodes back",
-        remedy: "bring a majority of the nodes back; if they are gone for good, see `raftdeck recover --help`",
+        advice: "bring a majority of the nodes back; if they or their data are gone for good, see `raftdeck recover --help`",
     },
     Description {
         kind: Kind::NoLeader,
         name: "no_leader",
         severity: Severity::Critical,
         hint: "check disks and links",
-        remedy: "look for slow disks and for links that work in one direction only",
+        advice: "look for slow disks and for links that work in one direction only",
     },
     Description {
         kind: Kind::GroupLost,
         name: "group_lost",
         severity: Severity::Critical,
         hint: "recover the group",
-        remedy: "see `raftdeck recover --help`",
+        advice: "see `raftdeck recover --help`",
+    },
+    Description {
+        kind: Kind::CommitsStalled,
+        name: "commits_stalled",
+        severity: Severity::Critical,
+        hint: "check disks and links",
+        advice: "stop no node; look for disks that hang or are full, and for links that lose large packets",
     },
     Description {
         kind: Kind::QuorumAtRisk,
         name: "quorum_at_risk",
         severity: Severity::Warning,
         hint: "restart nothing else",
-        remedy: "restart nothing that runs; bring the other nodes back, or replace them",
+        advice: "restart nothing that runs; bring the other nodes back, or replace them",
+    },
+    Description {
+        kind: Kind::Crashing,
+        name: "crashing",
+        severity: Severity::Warning,
+        hint: "read its log",
+        advice: "read its log from before each start, and the kernel's log for a lack of memory",
     },
     Description {
         kind: Kind::Unreachable,
         name: "unreachable",
         severity: Severity::Warning,
         hint: "check node and address",
-        remedy: "check that the node runs, and the address and the certificate with which it is called",
+        advice: "check that the node runs, and the address and the certificate with which it is called",
     },
     Description {
         kind: Kind::CutOff,
         name: "cut_off",
         severity: Severity::Warning,
         hint: "check its network",
-        remedy: "check the network and the firewall between this node and the others",
+        advice: "check the network and the firewall between this node and the others",
     },
     Description {
         kind: Kind::Silent,
         name: "silent",
         severity: Severity::Warning,
         hint: "check process and network",
-        remedy: "check that its process is not stopped or swapping, and the network to it",
+        advice: "check that its process is not stopped or swapping, and the network to it",
     },
     Description {
         kind: Kind::SlowLink,
         name: "slow_link",
         severity: Severity::Warning,
         hint: "check link and CPU",
-        remedy: "check the link to this node, and its load",
+        advice: "check the link to this node, and its load",
     },
     Description {
         kind: Kind::LowDisk,
         name: "low_disk",
         severity: Severity::Critical,
         hint: "purge jobs or free space",
-        remedy: "run `raftdeck purge`, lower keep_finished, or enlarge the disk",
+        advice: "delete other files on its disk, lower keep_finished, or enlarge the disk",
     },
     Description {
         kind: Kind::DiskFilling,
         name: "disk_filling",
         severity: Severity::Warning,
         hint: "find what grows",
-        remedy: "find what grows on the disk; run `raftdeck purge`, or enlarge the disk",
+        advice: "find what grows on the disk, or enlarge it",
     },
     Description {
         kind: Kind::SlowDisk,
         name: "slow_disk",
         severity: Severity::Warning,
         hint: "check its disk",
-        remedy: "move other load off its disk, or replace the disk",
+        advice: "move other load off its disk, or replace the disk",
     },
     Description {
         kind: Kind::SlowCommits,
         name: "slow_commits",
         severity: Severity::Warning,
         hint: "check disks and links",
-        remedy: "check the disks, the links and the CPU load of the nodes",
+        advice: "check the disks, the links and the CPU load of the nodes",
     },
     Description {
         kind: Kind::FollowerBehind,
         name: "follower_behind",
         severity: Severity::Warning,
         hint: "check its disk",
-        remedy: "check whether its disk hangs, or is full or too slow",
+        advice: "check whether its disk hangs, or is full or too slow",
     },
     Description {
         kind: Kind::Corrupt,
         name: "corrupt",
         severity: Severity::Critical,
         hint: "start all nodes, check disk",
-        remedy: "start the nodes that are down, so that they can send a good copy; then check the disk",
+        advice: "start the nodes that are down, so that they can send a good copy; then check the disk",
     },
     Description {
         kind: Kind::Resyncing,
         name: "resyncing",
         severity: Severity::Warning,
         hint: "stop no other node",
-        remedy: "stop no other node until it has caught up; then check its disk",
+        advice: "stop no other node until it has caught up, then check its disk; if all replicas say this, see --merge in `raftdeck recover --help`",
     },
     Description {
         kind: Kind::SecondCopy,
         name: "second_copy",
         severity: Severity::Critical,
         hint: "empty its directory",
-        remedy: "give the node an empty data directory",
+        advice: "give the node an empty data directory",
     },
     Description {
         kind: Kind::Diverged,
         name: "diverged",
         severity: Severity::Critical,
         hint: "run raftdeck doctor",
-        remedy: "keep the output of `raftdeck doctor`, and check the memory and the disk of the node",
+        advice: "keep the output of `raftdeck doctor`, and check the memory and the disk of the node",
     },
     Description {
         kind: Kind::ClockSkew,
         name: "clock_skew",
         severity: Severity::Warning,
         hint: "set its clock",
-        remedy: "synchronize its clock with NTP; no restart is needed",
+        advice: "synchronize its clock with NTP; no restart is needed",
     },
     Description {
         kind: Kind::CertificateExpires,
         name: "certificate_expires",
         severity: Severity::Warning,
         hint: "renew it",
-        remedy: "run `raftdeck cert renew`, and copy the files to the node",
+        advice: "copy new certificates to the node",
+    },
+    Description {
+        kind: Kind::TokenExpires,
+        name: "token_expires",
+        severity: Severity::Warning,
+        hint: "create a new token",
+        advice: "give the user's programs a new token",
     },
     Description {
         kind: Kind::ReloadFailed,
         name: "reload_failed",
         severity: Severity::Warning,
         hint: "correct the file",
-        remedy: "correct the file, then run `raftdeck reload`",
+        advice: "correct the file",
     },
     Description {
         kind: Kind::HandlerUnavailable,
         name: "handler_unavailable",
         severity: Severity::Warning,
         hint: "install what it lacks",
-        remedy: "install what the handler lacks on this machine, or correct it and run `raftdeck reload`",
+        advice: "install what the handler lacks on this machine, or correct it",
     },
     Description {
         kind: Kind::Removed,
         name: "removed",
         severity: Severity::Warning,
         hint: "stop it",
-        remedy: "stop and disable its service, and take its addresses out of the clients' lists",
+        advice: "stop and disable its service, and take its addresses out of the clients' lists",
     },
     Description {
         kind: Kind::BackupOverdue,
         name: "backup_overdue",
         severity: Severity::Warning,
         hint: "take a backup",
-        remedy: "run `raftdeck backup`, and read the log of the scheduled backup",
+        advice: "read the log of the scheduled backup, and take one now: see `raftdeck backup --help`",
     },
     Description {
         kind: Kind::FrequentElections,
         name: "frequent_elections",
         severity: Severity::Warning,
         hint: "check disks and links",
-        remedy: "look for slow disks, slow links and too little CPU time",
+        advice: "look for slow disks, slow links and too little CPU time",
     },
     Description {
         kind: Kind::UnknownOutcomes,
         name: "unknown_outcomes",
         severity: Severity::Warning,
         hint: "check disks and links",
-        remedy: "look for the reason of the elections: slow disks, slow links or too little CPU time",
+        advice: "look for the reason of the elections: slow disks, slow links or too little CPU time",
     },
     Description {
         kind: Kind::WritesRefused,
         name: "writes_refused",
         severity: Severity::Critical,
         hint: "free disk or memory",
-        remedy: "cancel or purge jobs, delete keys, or add disk space or memory",
+        advice: "cancel or purge jobs, delete keys, or add disk space or memory; `raftdeck share list` shows what each user holds",
     },
     Description {
         kind: Kind::LimitReached,
         name: "limit_reached",
         severity: Severity::Critical,
         hint: "reduce the usage",
-        remedy: "reduce the usage, or raise the limit if it is a setting",
+        advice: "reduce the usage, or raise the limit if it is a setting",
     },
     Description {
         kind: Kind::Overloaded,
         name: "overloaded",
         severity: Severity::Warning,
         hint: "send less, check disks",
-        remedy: "send fewer requests at a time, and check the disks",
+        advice: "send fewer requests at a time, and check the disks",
     },
     Description {
         kind: Kind::SettingsDiffer,
         name: "settings_differ",
         severity: Severity::Warning,
         hint: "apply or copy the file",
-        remedy: "see `raftdeck config diff`; run `raftdeck config apply FILE` with the right file, and give the node that file",
+        advice: "see `raftdeck config diff`; give the node the right file, or apply its own: see `raftdeck config apply --help`",
     },
     Description {
         kind: Kind::HandlersDiffer,
         name: "handlers_differ",
         severity: Severity::Warning,
         hint: "copy the file, reload",
-        remedy: "add the handlers to its file, with external = true if it must not run them, and run `raftdeck reload`",
+        advice: "add the handlers to its file, with external = true if it must not run them",
     },
     Description {
         kind: Kind::AddressesDiffer,
         name: "addresses_differ",
         severity: Severity::Warning,
         hint: "correct its addresses",
-        remedy: "restart it with the new addresses in its file, or correct them with `raftdeck config address`",
+        advice: "restart it with the new addresses in its file, or correct them: see `raftdeck config address --help`",
     },
     Description {
         kind: Kind::OlderRelease,
         name: "older_release",
         severity: Severity::Warning,
         hint: "finish the upgrade",
-        remedy: "upgrade or start that node",
+        advice: "upgrade or start that node",
     },
     Description {
         kind: Kind::QueueFull,
         name: "queue_full",
         severity: Severity::Critical,
         hint: "add workers or raise limit",
-        remedy: "add workers, or raise the limit with `raftdeck limit QUEUE --waiting N`",
+        advice: "add workers, or raise the limit",
     },
     Description {
         kind: Kind::NoWorker,
         name: "no_worker",
         severity: Severity::Critical,
         hint: "start a worker",
-        remedy: "start a worker for this handler and queue; `raftdeck workers` lists those that have registered",
+        advice: "start a worker for this handler and queue; `raftdeck workers` lists those that have registered",
     },
     Description {
         kind: Kind::WorkerLost,
         name: "worker_lost",
         severity: Severity::Warning,
         hint: "restart the worker",
-        remedy: "restart the worker, and read its log; its jobs are retried",
+        advice: "restart the worker, and read its log; its jobs are retried",
     },
     Description {
         kind: Kind::JobStuck,
         name: "job_stuck",
         severity: Severity::Warning,
-        hint: "check, then terminate",
-        remedy: "check the worker; if it hangs, run `raftdeck terminate ID` and restart it. Give long jobs a --timeout",
+        hint: "check the worker",
+        advice: "if the worker hangs, restart it, and its jobs are retried. Give long jobs a --timeout, or let them report progress",
+    },
+    Description {
+        kind: Kind::PoisonJob,
+        name: "poison_job",
+        severity: Severity::Warning,
+        hint: "fix or terminate the job",
+        advice: "read in the workers' logs why the job ends them",
+    },
+    Description {
+        kind: Kind::WorkerFailing,
+        name: "worker_failing",
+        severity: Severity::Warning,
+        hint: "check that worker",
+        advice: "read the errors with `raftdeck {errors}`, and repair or stop the worker",
     },
     Description {
         kind: Kind::HandlerFailing,
         name: "handler_failing",
         severity: Severity::Critical,
         hint: "fix it, then retry",
-        remedy: "read the errors with `raftdeck jobs --summary`, fix the cause, then retry or purge the jobs",
+        advice: "read the errors with `raftdeck {errors}`, and fix the cause",
+    },
+    Description {
+        kind: Kind::JobsDiscarded,
+        name: "jobs_discarded",
+        severity: Severity::Critical,
+        hint: "fix it, then retry",
+        advice: "read the errors with `raftdeck {errors}`, and fix the cause",
     },
     Description {
         kind: Kind::Paused,
         name: "paused",
         severity: Severity::Warning,
         hint: "resume it",
-        remedy: "run `raftdeck resume QUEUE`",
+        advice: "resume the queue",
     },
     Description {
         kind: Kind::Throttled,
         name: "throttled",
         severity: Severity::Warning,
         hint: "raise its limit",
-        remedy: "raise the limit with `raftdeck limit`, or submit fewer jobs",
+        advice: "submit fewer jobs, or raise the limit",
     },
     Description {
         kind: Kind::HeldByKeys,
         name: "held_by_keys",
         severity: Severity::Warning,
         hint: "check the jobs ahead",
-        remedy: "`raftdeck limits` names the jobs that are ahead; fix or cancel them, or raise the limit for each key",
+        advice: "`raftdeck limits` names the jobs that are ahead; fix or cancel them, or raise the limit for each key",
     },
     Description {
         kind: Kind::Backlog,
         name: "backlog",
         severity: Severity::Warning,
         hint: "add workers",
-        remedy: "add workers, or raise their concurrency",
+        advice: "add workers, or raise their concurrency; if its jobs may wait, run `raftdeck {allow}`",
     },
     Description {
         kind: Kind::ScheduleFailing,
         name: "schedule_failing",
         severity: Severity::Warning,
         hint: "fix or pause it",
-        remedy: "read the error with `raftdeck job ID`; fix the cause, or pause the schedule",
+        advice: "read the errors with `raftdeck {errors}`, and fix the cause",
     },
     Description {
         kind: Kind::FaultInjected,
         name: "fault_injected",
         severity: Severity::Warning,
         hint: "heal them",
-        remedy: "`raftdeck faults` lists them, and `raftdeck heal` ends them",
+        advice: "`raftdeck faults` lists them",
     },
 ];
 
@@ -412,12 +468,14 @@ impl Kind {
         self.description().map_or_else(|| self.cause().name(), |description| description.name.to_owned())
     }
 
+    /// That of a problem which states none.
     pub fn severity(self) -> Severity {
         self.description().map_or(Severity::Warning, |description| description.severity)
     }
 
-    pub fn remedy(self) -> &'static str {
-        self.description().map_or(self.cause().remedy(), |description| description.remedy)
+    /// [`Remedy`](crate::Remedy) puts commands in the place of the words in braces.
+    pub(crate) fn advice(self) -> &'static str {
+        self.description().map_or(self.cause().remedy(), |description| description.advice)
     }
 
     /// The remedy in a few words.
@@ -453,6 +511,11 @@ impl Kind {
         )
     }
 
+    /// Whether the transport finds it, and not a rule.
+    pub fn is_of_link(self) -> bool {
+        self.is_connection_failure() || matches!(self, Kind::Cause(ProblemCause::TooFar | ProblemCause::Unspecified))
+    }
+
     /// How long its rule must hold before it is reported.
     pub(crate) fn delay_ms(self) -> u64 {
         match self {
@@ -465,6 +528,8 @@ impl Kind {
             Kind::BackupOverdue => 3_000,
             // An election, and the workers' search for the new leader, take less.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
+            // Among many attempts, a few in a row fail by chance.
+            Kind::HandlerFailing | Kind::WorkerFailing => 3_000,
             _ => 0,
         }
     }

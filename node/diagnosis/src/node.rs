@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_shared::wire::{DiskSpace, MB, NodeStatus, Problem, ProblemCause};
+use raftdeck_shared::wire::{DiskSpace, Downtime, MB, NodeStatus, Problem, ProblemCause};
 
 use crate::Kind;
 
@@ -11,7 +11,12 @@ const HUNG_FSYNC_MS: u64 = 2_000;
 const SLOW_COMMIT_MS: u64 = 1_000;
 const SLOW_ROUND_TRIP_MS: u64 = 100;
 const CERTIFICATE_DAYS_MIN: u64 = 14;
+const TOKEN_HOURS_MIN: u64 = 7 * 24;
 const HOUR_MS: u64 = 3_600_000;
+
+/// A node keeps crashing if it has so often within an hour, until it has run for so long.
+const CRASHES_MIN: usize = 3;
+const STABLE_MS: u64 = 600_000;
 
 /// A daily backup may be two hours late.
 const BACKUP_HOURS_MAX: u64 = 26;
@@ -19,6 +24,9 @@ const BACKUP_HOURS_MAX: u64 = 26;
 #[derive(Clone, Debug, Default)]
 pub struct NodeSample {
     pub node: u64,
+    pub now_ms: u64,
+    /// The times after its crashes, the oldest first.
+    pub crashes: Vec<Downtime>,
     pub disk_space: DiskSpace,
     pub median_fsync_ms: u64,
     /// How long the write that is in flight has taken so far.
@@ -57,6 +65,7 @@ impl NodeSample {
             return vec![Kind::Removed.problem(self.node, "was removed from the cluster, and has stopped serving")];
         }
         let rules = [
+            crashing,
             low_disk,
             slow_disk,
             slow_commits,
@@ -71,6 +80,23 @@ impl NodeSample {
     }
 }
 
+fn crashing(sample: &NodeSample) -> Option<Problem> {
+    let last_ms = sample.crashes.last()?.until_ms;
+    let recent = Vec::from_iter(sample.crashes.iter().filter(|crash| last_ms.saturating_sub(crash.since_ms) < HOUR_MS));
+    if recent.len() < CRASHES_MIN || sample.now_ms.saturating_sub(last_ms) >= STABLE_MS {
+        return None;
+    }
+    let problem = Kind::Crashing.problem(sample.node, format!("has crashed {} times within an hour", recent.len()));
+    Some(Problem { since_ms: recent[0].since_ms, last_ms, ..problem })
+}
+
+/// `expires_ms` is the end of the user's longest-lasting token, so that a new token ends the problem.
+pub fn token_expires(user: &str, expires_ms: u64, now_ms: u64) -> Option<Problem> {
+    let hours = expires_ms.checked_sub(now_ms)?.div_ceil(HOUR_MS);
+    let detail = format!("its last token expires within {hours} h");
+    (hours <= TOKEN_HOURS_MIN).then(|| Problem { user: user.to_owned(), ..Kind::TokenExpires.problem(0, detail) })
+}
+
 fn low_disk(sample: &NodeSample) -> Option<Problem> {
     let space = sample.disk_space;
     space.is_low().then(|| Kind::LowDisk.problem(sample.node, format!("low on disk space: {space}")))
@@ -78,7 +104,11 @@ fn low_disk(sample: &NodeSample) -> Option<Problem> {
 
 fn slow_disk(sample: &NodeSample) -> Option<Problem> {
     if sample.pending_fsync_ms >= HUNG_FSYNC_MS {
-        return Some(Kind::SlowDisk.problem(sample.node, "disk hangs: an fsync does not return"));
+        let since_ms = sample.now_ms.saturating_sub(sample.pending_fsync_ms);
+        return Some(Problem {
+            since_ms,
+            ..Kind::SlowDisk.problem(sample.node, "disk hangs: an fsync does not return")
+        });
     }
     let ms = sample.median_fsync_ms;
     (ms >= SLOW_FSYNC_MS).then(|| Kind::SlowDisk.problem(sample.node, format!("disk is slow: fsync takes {ms} ms")))

@@ -37,7 +37,7 @@ impl Refusals {
         for (kind, series) in &self.0 {
             let may_pass = matches!(kind, Kind::Overloaded | Kind::UnknownOutcomes);
             if !may_pass || series.last_ms.saturating_sub(series.problem.since_ms) >= PERSISTENT_MS {
-                problems.push(series.problem.clone());
+                problems.push(Problem { last_ms: series.last_ms, ..series.problem.clone() });
             }
         }
         problems

@@ -38,6 +38,7 @@ pub struct ReplicaSample {
     pub connection_failures: u64,
     /// Only a leader has the remaining fields.
     pub followers: Vec<FollowerSample>,
+    pub commit_stalled_ms: Option<u64>,
     pub memory: Option<MemorySample>,
     /// A node that is low on disk space, if no majority has room.
     pub refuses_for_disk_of: Option<u64>,
@@ -83,7 +84,8 @@ impl ReplicaHistory {
     /// Adds a sample, and applies the rules to it.
     pub fn problems(&mut self, sample: &ReplicaSample) -> Vec<Problem> {
         self.add(sample);
-        let rules = [cut_off, lost_data, corrupt, no_room_for_snapshot, memory, writes_refused, full_store];
+        let rules =
+            [commits_stalled, cut_off, lost_data, corrupt, no_room_for_snapshot, memory, writes_refused, full_store];
         let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
         problems.extend(self.frequent_elections(sample));
         for follower in &sample.followers {
@@ -130,6 +132,12 @@ impl ReplicaHistory {
         let problem = Kind::FollowerBehind.problem(follower.node, format!("does not catch up: {lag} entries behind"));
         Some(Problem { since_ms: sample.now_ms.saturating_sub(LAG_MS), ..problem })
     }
+}
+
+fn commits_stalled(sample: &ReplicaSample) -> Option<Problem> {
+    let since_ms = sample.now_ms.saturating_sub(sample.commit_stalled_ms?);
+    let problem = Kind::CommitsStalled.problem(sample.node, "nothing commits, although entries are pending");
+    (!sample.is_out_of_touch).then_some(Problem { since_ms, ..problem })
 }
 
 /// Before the first election, a missing leader is no fault of this node.

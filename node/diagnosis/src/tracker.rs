@@ -1,13 +1,16 @@
-//! Turns what the rules find in each sample into problems that have lasted, with their start times.
+//! Turns what the rules find in each sample into problems with a start and an end, and into the records of the journal.
 
 use std::collections::BTreeMap;
 
-use raftdeck_shared::wire::Problem;
+use raftdeck_shared::wire::{JournalRecord, Problem, ProblemChange};
 
-use crate::Kind;
+use crate::kind::{Kind, Severity};
+
+/// A problem from before a restart continues if the rules find it again within this time.
+const DORMANT_MS: u64 = 30_000;
 
 /// What makes two problems the same, whatever their texts say.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
     kind: Kind,
     node: u64,
@@ -15,62 +18,157 @@ pub struct Identity {
     queue: String,
     handler: String,
     schedule: String,
+    worker: String,
+    user: String,
 }
 
 impl Identity {
     pub fn of(problem: &Problem) -> Identity {
+        let kind = Kind::of(problem);
         Identity {
-            kind: Kind::of(problem),
-            node: problem.node,
+            kind,
+            node: if Tracker::is_of_group(problem) { 0 } else { problem.node },
             group: problem.group,
             queue: problem.queue.clone(),
             handler: problem.handler.clone(),
             schedule: problem.schedule.clone(),
+            worker: if kind == Kind::WorkerFailing { problem.worker.clone() } else { String::new() },
+            user: problem.user.clone(),
         }
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// It has not lasted long enough yet.
+    Pending {
+        first_seen_ms: u64,
+    },
+    Reported,
+    /// The leader of its group reports it. This node keeps it for the time when it leads.
+    Copied,
+    /// It had not ended when the last run of this node did.
+    Dormant {
+        restored_ms: u64,
+    },
 }
 
 #[derive(Debug)]
 struct Tracked {
     problem: Problem,
-    first_seen_ms: u64,
-    is_reported: bool,
+    stage: Stage,
+}
+
+impl Tracked {
+    fn is_in_journal(&self) -> bool {
+        !matches!(self.stage, Stage::Pending { .. })
+    }
+
+    fn end(self, now_ms: u64) -> JournalRecord {
+        let at_ms = match self.stage {
+            Stage::Dormant { restored_ms } => restored_ms,
+            Stage::Reported if self.problem.last_ms > 0 => self.problem.last_ms,
+            _ => now_ms,
+        };
+        record(self.problem, true, at_ms)
+    }
+}
+
+fn record(mut problem: Problem, ended: bool, at_ms: u64) -> JournalRecord {
+    problem.critical = Some(Severity::of(&problem) == Severity::Critical);
+    JournalRecord { at_ms, problem: Some(ProblemChange { problem: Some(problem), ended }), ..JournalRecord::default() }
 }
 
 #[derive(Debug, Default)]
 pub struct Tracker(BTreeMap<Identity, Tracked>);
 
 impl Tracker {
-    /// Takes all that the rules find now; everything else has ended. Returns the problems that are reported for the first time.
-    pub fn update(&mut self, found: Vec<Problem>, now_ms: u64) -> Vec<Problem> {
+    /// Whether a problem is one of replicated data, so that it is the same whichever node leads.
+    pub fn is_of_group(problem: &Problem) -> bool {
+        !problem.queue.is_empty() || !problem.user.is_empty()
+    }
+
+    /// Takes a record of an earlier run. They must come in their order.
+    pub fn restore(&mut self, change: &ProblemChange, now_ms: u64) {
+        let Some(problem) = &change.problem else { return };
+        if change.ended {
+            self.0.remove(&Identity::of(problem));
+        } else {
+            let stage =
+                if Tracker::is_of_group(problem) { Stage::Copied } else { Stage::Dormant { restored_ms: now_ms } };
+            self.0.insert(Identity::of(problem), Tracked { problem: problem.clone(), stage });
+        }
+    }
+
+    /// Takes all that the rules find now, and the problems of the groups that other nodes lead. Everything else has ended.
+    pub fn update(&mut self, found: Vec<Problem>, copied: Vec<Problem>, now_ms: u64) -> Vec<JournalRecord> {
         let mut before = std::mem::take(&mut self.0);
-        let mut begun = Vec::new();
-        for mut problem in found {
-            let kind = Kind::of(&problem);
-            let identity = Identity::of(&problem);
+        let mut records = Vec::new();
+        let found =
+            found.into_iter().map(|problem| Tracked { problem, stage: Stage::Pending { first_seen_ms: now_ms } });
+        for mut new in found.chain(copied.into_iter().map(|problem| Tracked { problem, stage: Stage::Copied })) {
+            let identity = Identity::of(&new.problem);
             if self.0.contains_key(&identity) {
                 continue;
             }
-            let mut first_seen_ms = now_ms;
-            let mut is_reported = false;
-            if let Some(known) = before.remove(&identity) {
-                // The clock may have been set back.
-                first_seen_ms = known.first_seen_ms.min(now_ms);
-                is_reported = known.is_reported;
-                problem.since_ms = known.problem.since_ms;
-            } else if problem.since_ms == 0 {
-                problem.since_ms = now_ms;
+            let mut known = before.remove(&identity);
+            if new.stage == Stage::Copied {
+                let earlier = known.take_if(|known| known.problem.since_ms != new.problem.since_ms);
+                records.extend(earlier.filter(Tracked::is_in_journal).map(|earlier| earlier.end(now_ms)));
+            } else {
+                advance(&mut new, known.as_ref(), now_ms);
             }
-            if !is_reported && now_ms - first_seen_ms >= kind.delay_ms() {
-                is_reported = true;
-                begun.push(problem.clone());
+            let is_recorded = known.is_some_and(|known| {
+                known.is_in_journal() && Severity::of(&known.problem) >= Severity::of(&new.problem)
+            });
+            if new.is_in_journal() && !is_recorded {
+                records.push(record(new.problem.clone(), false, now_ms));
             }
-            self.0.insert(identity, Tracked { problem, first_seen_ms, is_reported });
+            self.0.insert(identity, new);
         }
-        begun
+        for (identity, gone) in before {
+            match gone.stage {
+                Stage::Pending { .. } => {}
+                Stage::Dormant { restored_ms } if now_ms.abs_diff(restored_ms) < DORMANT_MS => {
+                    self.0.insert(identity, gone);
+                }
+                _ => records.push(gone.end(now_ms)),
+            }
+        }
+        records
     }
 
+    /// Those that this node reports.
     pub fn problems(&self) -> Vec<Problem> {
-        self.0.values().filter(|tracked| tracked.is_reported).map(|tracked| tracked.problem.clone()).collect()
+        self.0
+            .values()
+            .filter(|tracked| tracked.stage == Stage::Reported)
+            .map(|tracked| tracked.problem.clone())
+            .collect()
+    }
+
+    /// The problems of a group's data, whoever has found them.
+    pub fn of_group(&self, group: u64) -> Vec<Problem> {
+        let known = self.0.values().filter(|tracked| tracked.is_in_journal()).map(|tracked| &tracked.problem);
+        known.filter(|problem| Tracker::is_of_group(problem) && problem.group.max(1) == group).cloned().collect()
+    }
+
+    pub fn start_of(&self, problem: &Problem) -> Option<u64> {
+        self.0.get(&Identity::of(problem)).map(|tracked| tracked.problem.since_ms)
+    }
+}
+
+/// Gives a problem that a rule has found its start, and reports it once it has lasted.
+fn advance(new: &mut Tracked, known: Option<&Tracked>, now_ms: u64) {
+    if let Some(known) = known {
+        new.problem.since_ms = known.problem.since_ms;
+        new.stage = if known.is_in_journal() { Stage::Reported } else { known.stage };
+    } else if new.problem.since_ms == 0 {
+        new.problem.since_ms = now_ms;
+    }
+    if let Stage::Pending { first_seen_ms } = new.stage
+        && now_ms.abs_diff(first_seen_ms) >= Kind::of(&new.problem).delay_ms()
+    {
+        new.stage = Stage::Reported;
     }
 }

@@ -1,14 +1,43 @@
 //! Why jobs do not start. The page of a job and the rules about queues take their reasons from here.
 
-use std::{collections::BTreeSet, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
-use raftdeck_jobs::{Job, JobId, JobState, Jobs, Name, Rate};
+use raftdeck_jobs::{HistoryKind, Job, JobId, JobState, Jobs, Name, Presence, Rate};
+use serde::{Deserialize, Serialize};
 
 /// A worker that has started a job within this time is busy, even if it has none at the moment.
 pub(crate) const IDLE_MS: u64 = 15_000;
 
 /// The maximum of running and retryable jobs among which one of a backlog's own is looked for.
 const RUNS_SEARCHED_MAX: usize = 200;
+
+const DEFAULT_MAX_WAIT_MS: u64 = 300_000;
+
+/// The maximum of workers that a group names to another.
+const BUSY_WORKERS_MAX: usize = 2_000;
+
+/// The last job that a busy worker has started in a group. The default stands for one from before a restart.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Work {
+    pub started_ms: u64,
+    pub queue: Name,
+}
+
+pub type BusyWorkers = BTreeMap<Name, Work>;
+
+pub fn busy_workers(jobs: &Jobs, now_ms: u64) -> BusyWorkers {
+    let names = jobs.workers_at_work(now_ms.saturating_sub(IDLE_MS)).take(BUSY_WORKERS_MAX);
+    names.map(|name| (name.clone(), last_work(jobs, name))).collect()
+}
+
+fn last_work(jobs: &Jobs, worker: &str) -> Work {
+    jobs.last_start_of(worker)
+        .map(|start| Work { started_ms: start.at_ms, queue: start.queue.clone() })
+        .unwrap_or_default()
+}
 
 /// What a worker must serve to get a job.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +69,10 @@ pub enum Obstacle {
     QuietWorker(Name),
     /// A worker of the handler, which serves other queues.
     OtherQueues(Name),
-    BusyWorkers,
+    /// Another queue, if they keep starting its jobs.
+    BusyWorkers {
+        with: Option<Name>,
+    },
 }
 
 impl fmt::Display for Obstacle {
@@ -57,7 +89,8 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::QuietWorker(worker) => write!(f, "no worker takes jobs: {worker} was set quiet"),
             Obstacle::OtherQueues(worker) => write!(f, "no worker for this queue; {worker} serves others"),
-            Obstacle::BusyWorkers => write!(f, "all workers are busy"),
+            Obstacle::BusyWorkers { with: None } => write!(f, "all workers are busy"),
+            Obstacle::BusyWorkers { with: Some(queue) } => write!(f, "all workers are busy with queue {queue}"),
         }
     }
 }
@@ -67,6 +100,8 @@ impl fmt::Display for Obstacle {
 pub struct Inspection<'a> {
     pub jobs: &'a Jobs,
     pub executors: &'a Executors,
+    /// The workers that are busy in other groups.
+    pub elsewhere: &'a BusyWorkers,
     pub now_ms: u64,
 }
 
@@ -75,6 +110,9 @@ impl Inspection<'_> {
     pub fn wait_reason(&self, job: &Job) -> Option<String> {
         Some(match job.state {
             JobState::Running | JobState::Completed | JobState::Cancelled | JobState::Discarded => return None,
+            JobState::Scheduled if job.history.last().is_some_and(|event| event.what == HistoryKind::Snoozed) => {
+                "a worker has postponed it; its log may say why".to_owned()
+            }
             JobState::Scheduled => "its start time has not come".to_owned(),
             JobState::Retryable => format!("attempt {} has failed, and the backoff has not ended", job.attempt),
             JobState::Suspended => "it is suspended until `raftdeck unsuspend`".to_owned(),
@@ -83,7 +121,11 @@ impl Inspection<'_> {
                 let labels: Vec<&str> = job.options.needs().map(Name::as_str).collect();
                 let demand =
                     Demand { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
-                self.obstacle(demand, job.run_at_ms).to_string()
+                match self.obstacle(demand, job.run_at_ms) {
+                    // The reader of this job may have no access to that queue.
+                    Obstacle::BusyWorkers { .. } => Obstacle::BusyWorkers { with: None }.to_string(),
+                    obstacle => obstacle.to_string(),
+                }
             }),
         })
     }
@@ -120,9 +162,52 @@ impl Inspection<'_> {
         }
         let is_stalled = !is_flowing && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
         match self.lack_of_workers(demand, last_start.map(|start| start.worker.as_str())) {
-            Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers,
-            Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) if self.runs_one(demand) => Obstacle::BusyWorkers,
+            Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers { with: None },
+            Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) if self.runs_one(demand) => {
+                Obstacle::BusyWorkers { with: None }
+            }
             obstacle => obstacle,
+        }
+    }
+
+    /// `u64::MAX` stands for no limit.
+    pub(crate) fn max_wait_ms(&self, queue: &str) -> u64 {
+        match self.jobs.queue_limits(queue).max_wait_ms {
+            None => DEFAULT_MAX_WAIT_MS,
+            Some(0) => u64::MAX,
+            Some(ms) => ms,
+        }
+    }
+
+    pub(crate) fn last_start_ms(&self, queue: &str, handler: &str) -> Option<u64> {
+        Some(self.jobs.activity(queue, handler)?.last_start.as_ref()?.at_ms)
+    }
+
+    /// Whether the workers of such jobs have left cleanly, as those of a batch do, so that one can be expected to come again.
+    pub(crate) fn is_worker_expected(&self, demand: Demand<'_>, waits_since_ms: u64) -> bool {
+        let Demand { queue, handler, labels, .. } = demand;
+        let activity = self.jobs.activity(queue, handler);
+        let Some((activity, start)) = activity.and_then(|activity| Some((activity, activity.last_start.as_ref()?)))
+        else {
+            // Either none has ever come, or this replica has restarted since.
+            let mut registered =
+                self.jobs.workers().filter(|(_, worker, _)| worker.handlers.iter().any(|own| own == handler));
+            let was_served = self.jobs.queue_counts(queue).get(JobState::Completed) > 0
+                && (self.jobs.has_handler(handler) || !self.jobs.has_activity(queue));
+            return was_served && labels.is_empty() && registered.all(|(_, worker, _)| worker.stopping);
+        };
+        let has_lost_job = activity.last_loss.as_ref().is_some_and(|loss| loss.at_ms >= start.at_ms);
+        if has_lost_job || (!labels.is_empty() && !activity.last_start_needed_labels) {
+            return false;
+        }
+        match self.jobs.presence_of(&start.worker) {
+            Presence::Left => true,
+            Presence::Registered => false,
+            // Such a worker cannot say that it leaves. It has, if it came for a backlog and took all of it.
+            Presence::Unregistered => {
+                waits_since_ms >= activity.last_end_ms
+                    && start.at_ms.saturating_sub(activity.last_late_start_ms) < IDLE_MS
+            }
         }
     }
 
@@ -166,8 +251,10 @@ impl Inspection<'_> {
             } else if labels.is_empty() && !is_executor(name) && self.jobs.has_kept_up_since(name, priority, lately_ms)
             {
                 elsewhere.get_or_insert(name);
-            } else if self.jobs.has_worked_since(name, lately_ms) {
-                return Obstacle::BusyWorkers;
+            } else if self.jobs.has_worked_since(name, lately_ms) || self.elsewhere.contains_key(name) {
+                let work = last_work(self.jobs, name).max(self.elsewhere.get(name).cloned().unwrap_or_default());
+                let is_other = work.started_ms > lately_ms && work.queue != demand.queue;
+                return Obstacle::BusyWorkers { with: is_other.then_some(work.queue) };
             } else {
                 absent.get_or_insert(name);
             }

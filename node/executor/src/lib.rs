@@ -93,6 +93,8 @@ impl Executor {
         let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max } = settings;
         let host = Arc::new(Host { scratch, output_bytes_max, stopping: shutdown.clone() });
         let options = Options {
+            // A program that crashes does not take its worker along.
+            isolate: false,
             queues: Vec::new(),
             round_robin: false,
             concurrency,

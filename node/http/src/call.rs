@@ -44,7 +44,7 @@ pub trait Node: Send + Sync {
 
     fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply>;
 
-    fn retry_dependents(&self, parent: u64) -> Answer<'_, wire::BulkReply>;
+    fn retry_dependents(&self, request: wire::RetryDependentsRequest) -> Answer<'_, wire::BulkReply>;
 
     /// Returns queues by name. A page may have more than its limit.
     fn queues<'a>(&'a self, wanted: &'a WantedQueues) -> Answer<'a, Vec<QueueDepth>>;

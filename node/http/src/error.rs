@@ -8,71 +8,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use raftdeck_shared::calls::INVALID_HEADER;
+use raftdeck_types::Subject;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::{Code, Status};
-
-/// The name of a value in [`INVALID_HEADER`], and the field that has the value.
-const FIELDS: &[(&str, &str)] = &[
-    ("handler name", "handler"),
-    ("queue name", "queue"),
-    ("queue", "queue"),
-    ("number of partitions", "queue"),
-    ("payload", "payload"),
-    ("payload of a schedule", "payload"),
-    ("sum of payloads", "payload"),
-    ("result", "result"),
-    ("priority", "priority"),
-    ("run-at time", "run_at"),
-    ("delay", "delay_ms"),
-    ("snooze", "delay_ms"),
-    ("number of attempts", "max_attempts"),
-    ("execution timeout", "timeout_ms"),
-    ("backoff", "retry_delay_ms"),
-    ("expiry", "expires_ms"),
-    ("idempotency key", "idempotency_key"),
-    ("unique key", "unique.key"),
-    ("end of a unique key", "unique.until"),
-    ("period of a unique key", "unique.period_ms"),
-    ("if-exists", "unique.if_exists"),
-    ("if-failed", "after"),
-    ("batch to wait for", "after"),
-    ("number of conditions of a job", "after"),
-    ("number of conditions of a suspended job", "after"),
-    ("batch name", "batch"),
-    ("key", "key"),
-    ("weight", "weight"),
-    ("lock name", "fence.lock"),
-    ("bulk", "jobs"),
-    ("worker name", "worker"),
-    ("list of handlers", "handlers"),
-    ("list of queues", "queues"),
-    ("number of jobs to claim", "max_jobs"),
-    ("lease", "lease_ms"),
-    ("progress", "done"),
-    ("step name", "step.name"),
-    ("sum of steps", "step.value"),
-    ("retry-after", "retry_after_ms"),
-    ("schedule name", "name"),
-    ("job of a schedule", "job"),
-    ("time zone", "time_zone"),
-    ("overlap", "overlap"),
-    ("catch-up time", "catch_up_ms"),
-    ("catch-up", "catch_up"),
-    ("clock change", "clock_change"),
-    ("jitter", "jitter_ms"),
-    ("start time", "start"),
-    ("end time", "end"),
-    ("note", "note"),
-    ("cron expression", "cron"),
-    ("interval", "cron"),
-    ("second", "cron"),
-    ("minute", "cron"),
-    ("hour", "cron"),
-    ("day of the month", "cron"),
-    ("day of the week", "cron"),
-    ("month", "cron"),
-];
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Error {
@@ -124,13 +63,14 @@ pub(crate) fn status_code(code: Code) -> StatusCode {
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
         let (code, message) = (status.code(), status.message());
-        let invalid = status.metadata().get(INVALID_HEADER);
-        match FIELDS.iter().find(|(value, _)| invalid.is_some_and(|invalid| invalid == value)) {
-            Some((_, field @ ("payload" | "result"))) => {
-                Error { status: StatusCode::PAYLOAD_TOO_LARGE, error: message.into(), field: Some((*field).into()) }
+        let subject = status.metadata().get(INVALID_HEADER).and_then(|name| Subject::named(name.to_str().ok()?));
+        match subject.zip(subject.and_then(Subject::http_field)) {
+            Some((Subject::Payload | Subject::PayloadOfSchedule | Subject::SumOfPayloads | Subject::Result, field)) => {
+                Error { field: Some(field.into()), ..Error::new(StatusCode::PAYLOAD_TOO_LARGE, message) }
             }
-            Some((value, field)) if value.starts_with(field) => {
-                Error { field: Some((*field).into()), ..Error::new(StatusCode::BAD_REQUEST, message) }
+            // The message names the field already.
+            Some((subject, field)) if subject.name().starts_with(field) => {
+                Error { field: Some(field.into()), ..Error::new(StatusCode::BAD_REQUEST, message) }
             }
             Some((_, field)) => Error::in_field(field, message),
             None => Error::new(status_code(code), message),

@@ -44,11 +44,14 @@ struct Submitted {
     state: State,
     /// True if an existing job with the same idempotency key or unique key was returned.
     duplicate: bool,
+    /// Present if the job was accepted, but will not do what was probably meant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 impl From<wire::Submitted> for Submitted {
     fn from(job: wire::Submitted) -> Submitted {
-        Submitted { id: job.id, state: job.state.into(), duplicate: job.duplicate }
+        Submitted { id: job.id, state: job.state.into(), duplicate: job.duplicate, warning: job.warning() }
     }
 }
 
@@ -262,19 +265,21 @@ struct Retried {
 impl Output for Retried {}
 
 async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried, Error> {
-    let (id, call, revives) = (call.id()?, &call, dependents == Some(true));
-    let request = wire::RetryRequest { id, force: force == Some(true), keep_waiting: revives, session: None };
-    let reply = call.execute(request, Repeated::DoesMore).await?;
-    // A job that was retried before may still have cancelled dependents.
-    let has_begun = matches!(reply.state(), wire::JobState::Running | wire::JobState::Completed);
-    if !(reply.refused.is_empty() || revives && has_begun) {
-        return Err(Error::conflict(reply.refused));
-    }
+    let id = call.id()?;
+    let request = wire::RetryRequest { id, force: force == Some(true), ..Default::default() };
     let mut revived = wire::BulkReply::default();
-    if revives {
-        revived = call.node.retry_dependents(id).await.map_err(|status| {
-            Error::new(StatusCode::GATEWAY_TIMEOUT, format!("job {id} was retried, but {}", status.message()))
-        })?;
+    let reply = if dependents == Some(true) {
+        revived = call
+            .node
+            .retry_dependents(wire::RetryDependentsRequest { retry: Some(request), ..Default::default() })
+            .await?;
+        revived.retry.take().unwrap_or_default()
+    } else {
+        call.execute(request, Repeated::DoesMore).await?
+    };
+    // A job that was retried before may still have had cancelled dependents.
+    if !(reply.refused.is_empty() || dependents == Some(true) && reply.frees_dependents()) {
+        return Err(Error::conflict(reply.refused));
     }
     Ok(Retried {
         id,

@@ -63,7 +63,7 @@ impl Tally {
     fn add(&mut self, field: &str, items: usize) {
         self.items += items;
         if let Err(invalid) = check_list(field, items) {
-            self.too_long = Some(invalid_value(invalid.what, invalid.to_string()));
+            self.too_long = Some(invalid_value(invalid.what.name(), invalid.to_string()));
         }
     }
 }

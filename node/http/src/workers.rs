@@ -40,6 +40,8 @@ struct Worker {
     handlers: Vec<String>,
     /// The worker's labels, each with a concurrency limit for the jobs that need it; 0 means no limit.
     labels: Option<BTreeMap<String, u32>>,
+    /// Set this when the worker ends on purpose. It gets no more jobs, and is not reported as lost.
+    stopping: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -50,10 +52,15 @@ struct Registered {
 
 impl Output for Registered {}
 
-async fn register(call: Call, Worker { handlers, labels }: Worker) -> Result<Registered, Error> {
+async fn register(call: Call, Worker { handlers, labels, stopping }: Worker) -> Result<Registered, Error> {
     let labels = labels.into_iter().flatten().map(|(name, capacity)| wire::Label { name, capacity }).collect();
-    let request =
-        wire::RegisterRequest { worker: call.subject.clone(), handlers, labels, stopping: false, session: None };
+    let request = wire::RegisterRequest {
+        worker: call.subject.clone(),
+        handlers,
+        labels,
+        stopping: stopping.unwrap_or(false),
+        session: None,
+    };
     Ok(Registered { quiet: call.execute(request, Repeated::IsHarmless).await?.quiet })
 }
 

@@ -2,7 +2,7 @@
 
 /// Declares a choice. New values are added at the end: the place of a value is its number in the log.
 macro_rules! choice {
-    ($(#[$doc:meta])* $name:ident, $what:literal { $($(#[$value_doc:meta])* $value:ident = $word:literal,)+ }) => {
+    ($(#[$doc:meta])* $name:ident, $what:ident { $($(#[$value_doc:meta])* $value:ident = $word:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
         pub enum $name { $($(#[$value_doc])* $value,)+ }
@@ -20,7 +20,7 @@ macro_rules! choice {
                 match word {
                     $($word => Ok(Self::$value),)+
                     _ => Err($crate::Invalid {
-                        what: $what,
+                        what: raftdeck_types::Subject::$what,
                         value: format!("{word:?}"),
                         limit: format!("the choices are {}", [$($word),+].join(", ")),
                     }),

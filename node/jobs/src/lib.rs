@@ -50,6 +50,7 @@
 //! finished job has left memory (`recent.rs`).
 
 mod choice;
+mod codec;
 mod index;
 mod job;
 mod leader;
@@ -66,12 +67,13 @@ mod tests;
 pub type Machine = raftdeck_machine::Machine<Jobs>;
 /// One log entry.
 pub type Command = raftdeck_machine::Command<Op>;
-/// An operation, and its place in a client session.
+/// A request in the log.
 pub type Call = raftdeck_machine::Call<Op>;
 /// What must be written to the state database.
 pub type Changes = raftdeck_machine::Changes<Jobs>;
 
 pub use self::{
+    codec::Logged,
     index::{
         counts::QueueCounts,
         fences::LockReading,
@@ -98,7 +100,7 @@ pub use self::{
     schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
     state::{
         Jobs,
-        activity::{Activity, FailureSeries, Outcomes, ScheduleFailures, WorkerEvent},
+        activity::{Activity, FailureSeries, LastStart, Outcomes, Presence, ScheduleFailures, Totals, WorkerEvent},
         backlog::{Backlog, LaneId},
         batches::Batch,
         block::Block,
@@ -106,6 +108,8 @@ pub use self::{
         idempotency::IdempotencyEntry,
         lease::{Lease, LeaseRefusal, Settled, Standing},
         ledger::{Amount, Holding, Usage},
+        limit_reached::Limit,
+        losses::{Losses, Poison, Series},
         outbox::{Message, MessageKind},
         queue_limits::{QueueLimits, Rate},
         results::{FinishedParent, Parents},

@@ -11,6 +11,7 @@ use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    Expiry,
     index::{counts::QueueCounts, recent::MissingRecent},
     job::{FinishedJobs, Job},
     limits::{ERROR_BYTES_MAX, PAYLOAD_ROW_BYTES_MIN},
@@ -41,6 +42,7 @@ pub struct JobRecords {
     pub format: LogFormat,
     /// Finished jobs to delete, after the others were written.
     pub deleted: Vec<FinishedJobs>,
+    pub expiries: Vec<Expiry>,
     /// Finished records that are no longer true, to delete before the others are written.
     pub withdrawn: Withdrawn,
 }
@@ -217,7 +219,8 @@ impl Jobs {
         let mut blocks = self.live.take_blocks(self.next_id);
         // An earlier release would change jobs without deleting their blocks.
         blocks.retain(|_| self.format.has(Feature::PayloadRows));
-        JobRecords { jobs, digests, blocks, format: self.format, deleted, withdrawn }
+        let expiries = std::mem::take(&mut self.expiries);
+        JobRecords { jobs, digests, blocks, format: self.format, deleted, expiries, withdrawn }
     }
 
     /// The state database has these changes.
@@ -249,6 +252,10 @@ impl Jobs {
             if self.finished.get(&job.id).is_some_and(|held| held.end.finish_seq == job.end.finish_seq) {
                 self.finished.remove(&job.id);
             }
+        }
+        let gone = self.blocked.cancelled.iter().filter(|(_, job)| self.finished.get(job).is_none());
+        for entry in Vec::from_iter(gone.cloned()) {
+            self.blocked.cancelled.remove(&entry);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_machine::{
-    Admission, At, DecodeError, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode,
+    At, Call, DecodeError, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode,
     encode,
 };
 use raftdeck_types::{JobId, LeaseToken};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     job::{event::JobEvent, options::JobOption},
     leader::waiting::{self, WaitingClaims},
-    ops::{Op, Reply, SubmitRefusal},
+    ops::{Claim, Op, Reply, SubmitRefusal},
     persist::{JobRecords, Meta, RestoreError},
     state::Jobs,
 };
@@ -25,6 +25,55 @@ enum Kept {
     Whole(Reply),
 }
 
+impl Jobs {
+    /// Applies an operation. The user pays for the jobs or the schedule that it adds.
+    pub fn execute(&mut self, op: &Op, user: Option<&str>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        self.pace.begin_operation();
+        let most = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
+        let reply = match user {
+            Some(user) if op.new_jobs().next().is_some() => self.apply_for(user, op, at, events),
+            _ => op.apply(self, at, events),
+        };
+        if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
+            self.spread_signals(most, at, events);
+        }
+        reply
+    }
+
+    fn apply_for(&mut self, user: &str, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        // The leader has checked the share too, but without the submits that were in flight.
+        if matches!(op, Op::Submit(_))
+            && let Some(limit) = self.refusal_for(user, op)
+        {
+            events.push(JobEvent::Refused { reason: limit.to_string() });
+            return Reply::Submitted(Err(SubmitRefusal::BeyondShare(limit.to_string())));
+        }
+        self.ledger.caller = Some(user.into());
+        let reply = op.apply(self, at, events);
+        self.ledger.caller = None;
+        reply
+    }
+
+    /// Whether the claims in flight may leave a job for one that waits.
+    pub fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Claim>) -> bool {
+        waiting::unclaimed(self, in_flight) > 0
+    }
+
+    /// Chooses the `waiting` claims that are worth proposing now, and returns them in order with their numbers. One without a session
+    /// may ask for less than its worker did, so that others get something too. `proposed` will be in the log before them.
+    pub fn choose_waiting<'a>(
+        &self,
+        waiting: &WaitingClaims,
+        proposed: impl Iterator<Item = &'a Op>,
+        in_flight: impl Iterator<Item = &'a Claim>,
+    ) -> Vec<(u64, Claim)> {
+        // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
+        let lets_start = |option: &JobOption| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler);
+        let is_plain = |op: &&Op| matches!(op, Op::Submit(submit) if submit.options().all(lets_start));
+        waiting::choose(self, waiting, proposed.filter(is_plain).flat_map(Op::new_jobs), in_flight)
+    }
+}
+
 impl Service for Jobs {
     type Op = Op;
     type Reply = Reply;
@@ -32,16 +81,9 @@ impl Service for Jobs {
     type Meta = Meta;
     type Records = JobRecords;
     type RestoreError = RestoreError;
-    type Waiting = WaitingClaims;
 
-    fn apply(&mut self, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
-        self.pace.begin_operation();
-        let most = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
-        let reply = op.apply(self, at, events);
-        if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
-            self.spread_signals(most, at, events);
-        }
-        reply
+    fn apply(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        self.execute(&call.op, call.user.as_deref(), at, events)
     }
 
     fn next_due_ms(&self) -> Option<u64> {
@@ -80,44 +122,6 @@ impl Service for Jobs {
             Kept::Claim(ids) => Reply::Claimed(self.claimed_before(&ids, LeaseToken(index))),
             Kept::Whole(reply) => reply,
         })
-    }
-
-    fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
-        self.share_refusal(op).map_or_else(|| op.admit(self, in_flight), Admission::Full)
-    }
-
-    fn largest_holder(&self) -> Option<String> {
-        self.describe_largest_holder()
-    }
-
-    fn unfair_use(&self, op: &Op, limit: u64) -> Option<String> {
-        self.default_share_refusal(op, limit)
-    }
-
-    fn nothing(op: &Op) -> Option<Reply> {
-        op.as_claim().map(|_| Reply::Claimed(Vec::new()))
-    }
-
-    fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Op>) -> bool {
-        waiting::unclaimed(self, in_flight.filter_map(Op::as_claim)) > 0
-    }
-
-    fn choose_waiting<'a>(
-        &self,
-        waiting: &WaitingClaims,
-        proposed: impl Iterator<Item = &'a Op>,
-        in_flight: impl Iterator<Item = &'a Op>,
-    ) -> Vec<(u64, Op)> {
-        // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
-        let is_plain = |op: &&Op| match op {
-            Op::SubmitWith(submit) => {
-                submit.options().all(|option| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler))
-            }
-            op => matches!(op, Op::Submit(_)),
-        };
-        let submitted = proposed.map(Op::unowned).filter(is_plain).flat_map(Op::new_jobs);
-        let chosen = waiting::choose(self, waiting, submitted, in_flight.filter_map(Op::as_claim));
-        chosen.into_iter().map(|(number, claim)| (number, claim.into_logged())).collect()
     }
 
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {

@@ -516,6 +516,12 @@ impl Keys {
         self.memory_bytes() - self.history.changes.warm_bytes()
     }
 
+    /// The least memory of the first `keys_max` keys in these spans, without their history.
+    pub fn memory_of(&self, spans: &[Span], keys_max: usize) -> u64 {
+        let keys = spans.iter().flat_map(|span| self.history.read(span, self.revision())).take(keys_max);
+        keys.map(|key| key.bytes() - key.value_bytes().saturating_sub(crate::limits::KEPT_VALUE_BYTES_MAX) as u64).sum()
+    }
+
     /// The memory of the tables that hold no keys and no leases.
     pub fn overhead_bytes(&self) -> u64 {
         let Self { history: _, leases: _, pieces, fences: _, numbers, restrictions } = self;

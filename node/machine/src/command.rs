@@ -11,10 +11,10 @@
 //! number of operations with their session calls. A single call is still written as version 1 or 2. Version 4 is version 3
 //! with [`Command::elapsed_ms`].
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{DecodeError, LogFormat, SessionCall, SessionId, SessionOwner, codec};
 
@@ -24,10 +24,19 @@ const TOGETHER: u8 = 3;
 const WITH_ELAPSED: u8 = 4;
 
 /// An operation of a service, as it is written to the log.
-pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwned + Send + 'static {
+pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
+    /// What a call brings for the audit log.
+    type Note: Clone + Eq + fmt::Debug + Send;
+
     /// Lets time take effect. The leader proposes it when [`Service::next_due_ms`](crate::Service::next_due_ms) has
     /// come.
     const TICK: Self;
+
+    /// Writes a call without its session, in the oldest form that holds it.
+    fn write<S: Serializer>(call: &Call<Self>, serializer: S) -> Result<S::Ok, S::Error>;
+
+    /// Reads what any release has written for a call without its session.
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Self>, D::Error>;
 
     /// The owner of the client session that this opens, if it opens one. The machine executes that, and the service never
     /// sees it.
@@ -44,9 +53,7 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
     }
 
     /// The digest of what the client asked for. A call that is sent again must have the same.
-    fn request_digest(&self) -> u64 {
-        codec::digest(self)
-    }
+    fn request_digest(&self) -> u64;
 
     /// The bytes that the client sent, roughly.
     fn weight_bytes(&self) -> usize;
@@ -71,7 +78,7 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Serialize + DeserializeOwn
 
 /// One log entry for a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Command<O> {
+pub struct Command<O: Operation> {
     /// The log time when the leader made the entry, unix milliseconds. The machine's time is the greatest stamp so far.
     pub stamp_ms: u64,
     /// The time that has certainly passed since the command before, if the stamps may differ by more. The rest is skipped: it
@@ -81,18 +88,76 @@ pub struct Command<O> {
     pub calls: Vec<Call<O>>,
 }
 
-/// An operation, and its place in a client session.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Call<O> {
+/// A request: an operation, with what is known about its caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call<O: Operation> {
     pub op: O,
     /// A call of a session runs once, however often it is in the log.
     pub session: Option<SessionCall>,
+    /// The user may use only its own leases, and pays for what it adds. The log keeps it only for the latter.
+    pub user: Option<Arc<str>>,
+    pub audit: Option<Box<O::Note>>,
+}
+
+impl<O: Operation> Call<O> {
+    /// A call without a session, a user or a note.
+    pub fn of(op: impl Into<O>) -> Self {
+        Self { op: op.into(), session: None, user: None, audit: None }
+    }
+
+    #[must_use]
+    pub fn in_session(self, session: Option<SessionCall>) -> Self {
+        Self { session, ..self }
+    }
+
+    #[must_use]
+    pub fn by(self, user: &str) -> Self {
+        Self { user: Some(user.into()), ..self }
+    }
+}
+
+impl<O: Operation> From<O> for Call<O> {
+    fn from(op: O) -> Self {
+        Self::of(op)
+    }
+}
+
+/// The part of a call that its [`Operation`] encodes.
+struct WithoutSession<C>(C);
+
+impl<O: Operation> Serialize for WithoutSession<&Call<O>> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        O::write(self.0, serializer)
+    }
+}
+
+impl<'de, O: Operation> Deserialize<'de> for WithoutSession<Call<O>> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        O::read(deserializer).map(WithoutSession)
+    }
+}
+
+impl<O: Operation> Serialize for Call<O> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (WithoutSession(self), self.session).serialize(serializer)
+    }
+}
+
+impl<'de, O: Operation> Deserialize<'de> for Call<O> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (WithoutSession::<Self>(call), session) = Deserialize::deserialize(deserializer)?;
+        Ok(call.in_session(session))
+    }
 }
 
 impl<O: Operation> Command<O> {
     /// A command of a single call.
     pub fn of(stamp_ms: u64, op: impl Into<O>, session: Option<SessionCall>) -> Self {
-        Self { stamp_ms, elapsed_ms: None, calls: vec![Call { op: op.into(), session }] }
+        Self::of_call(stamp_ms, Call::of(op).in_session(session))
+    }
+
+    pub fn of_call(stamp_ms: u64, call: Call<O>) -> Self {
+        Self { stamp_ms, elapsed_ms: None, calls: vec![call] }
     }
 
     /// Whether a call may be added. See the law at the head of this file.
@@ -109,9 +174,11 @@ impl<O: Operation> Command<O> {
         let stamp_ms = self.stamp_ms;
         let size_hint_bytes = self.calls.iter().map(|call| 64 + call.op.weight_bytes()).sum();
         let bytes = match (&self.calls[..], self.elapsed_ms) {
-            ([Call { op, session: None }], None) => codec::encode_as(ALONE, &(stamp_ms, op), size_hint_bytes),
-            ([Call { op, session: Some(session) }], None) => {
-                codec::encode_as(IN_SESSION, &(stamp_ms, op, session), size_hint_bytes)
+            ([call @ Call { session: None, .. }], None) => {
+                codec::encode_as(ALONE, &(stamp_ms, WithoutSession(call)), size_hint_bytes)
+            }
+            ([call @ Call { session: Some(session), .. }], None) => {
+                codec::encode_as(IN_SESSION, &(stamp_ms, WithoutSession(call), session), size_hint_bytes)
             }
             (calls, None) => codec::encode_as(TOGETHER, &(stamp_ms, calls), size_hint_bytes),
             (calls, Some(elapsed_ms)) => {
@@ -126,12 +193,12 @@ impl<O: Operation> Command<O> {
         let (version, body) = codec::version(bytes)?;
         match version {
             ALONE => {
-                let (stamp_ms, op): (_, O) = codec::decode_body(body)?;
-                Ok(Self::of(stamp_ms, op, None))
+                let (stamp_ms, WithoutSession(call)) = codec::decode_body(body)?;
+                Ok(Self::of_call(stamp_ms, call))
             }
             IN_SESSION => {
-                let (stamp_ms, op, session): (_, O, _) = codec::decode_body(body)?;
-                Ok(Self::of(stamp_ms, op, Some(session)))
+                let (stamp_ms, WithoutSession(call), session) = codec::decode_body(body)?;
+                Ok(Self::of_call(stamp_ms, Call::in_session(call, Some(session))))
             }
             TOGETHER => {
                 let (stamp_ms, calls) = codec::decode_body(body)?;

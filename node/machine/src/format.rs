@@ -14,7 +14,7 @@ pub struct LogFormat(pub u32);
 
 impl LogFormat {
     /// The newest format that this release reads.
-    pub const NEWEST: LogFormat = LogFormat(5);
+    pub const NEWEST: LogFormat = LogFormat(6);
 
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
@@ -65,6 +65,14 @@ pub enum Feature {
     NotesOnDisk,
     /// Ticks are short, and queues take turns in them. New limits for ordering keys take effect in steps.
     FairSteps,
+    /// Only an entry deletes finished jobs, and the settings on which the files agree are in the log.
+    LoggedRetention,
+    /// A job records which of its conditions has cancelled it, and the state database finds such jobs by their conditions.
+    CancelCauses,
+    /// Nodes ask each other for the prospect of a call without wrapping that call.
+    Predictions,
+    /// A queue says how long its jobs may wait.
+    MaxWait,
 }
 
 impl Feature {
@@ -85,6 +93,7 @@ impl Feature {
             | Feature::KeyPieces => LogFormat(4),
             Feature::Shares | Feature::RoundRobin | Feature::NotesOnDisk | Feature::FairSteps => LogFormat(5),
             Feature::PayloadStoredOnce | Feature::Repair | Feature::BulkSteps => LogFormat(5),
+            Feature::LoggedRetention | Feature::CancelCauses | Feature::Predictions | Feature::MaxWait => LogFormat(6),
         }
     }
 }

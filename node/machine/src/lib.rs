@@ -29,7 +29,7 @@ pub use self::{
     footprint::{Footprint, tree_bytes},
     format::{Feature, LogFormat},
     machine::{Answer, Applied, Changes, Machine, RestoreError},
-    service::{Admission, At, Meta, Service, SessionReply, Waitlist},
+    service::{At, Meta, Service, SessionReply},
     sessions::{
         LastCall, SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX, SessionCall, SessionEntry, SessionId, SessionLimits,
         SessionOwner, SessionRefusal,

@@ -87,9 +87,9 @@ impl<S: Service> Machine<S> {
         self.now_ms = self.now_ms.max(command.stamp_ms);
         let at = At { index, now_ms: self.now_ms };
         let mut events = Vec::new();
-        let run = |Call { op, session }: &Call<S::Op>| match session {
-            None => Answer { index, reply: self.run(op, at, &mut events) },
-            Some(call) => self.run_once(*call, op, at, &mut events),
+        let run = |request: &Call<S::Op>| match request.session {
+            None => Answer { index, reply: self.run(request, at, &mut events) },
+            Some(call) => self.run_once(call, request, at, &mut events),
         };
         let answers = command.calls.iter().map(run).collect();
         Applied { answers, events }
@@ -128,7 +128,8 @@ impl<S: Service> Machine<S> {
         self.applied = index;
     }
 
-    fn run(&mut self, op: &S::Op, at: At, events: &mut Vec<S::Event>) -> S::Reply {
+    fn run(&mut self, request: &Call<S::Op>, at: At, events: &mut Vec<S::Event>) -> S::Reply {
+        let op = &request.op;
         if let Some(owner) = op.opens_session() {
             let session = SessionId::new(owner, at.index);
             self.sessions.open(session, self.steady_ms());
@@ -146,11 +147,17 @@ impl<S: Service> Machine<S> {
             self.format.insert(ROW, format);
             self.service.set_format(format);
         }
-        self.service.apply(op, at, events)
+        self.service.apply(request, at, events)
     }
 
-    fn run_once(&mut self, call: SessionCall, op: &S::Op, at: At, events: &mut Vec<S::Event>) -> Answer<S::Reply> {
-        let (request_digest, steady_ms) = (op.request_digest(), self.steady_ms());
+    fn run_once(
+        &mut self,
+        call: SessionCall,
+        request: &Call<S::Op>,
+        at: At,
+        events: &mut Vec<S::Event>,
+    ) -> Answer<S::Reply> {
+        let (request_digest, steady_ms) = (request.op.request_digest(), self.steady_ms());
         let (answer, ran) = match self.sessions.check(call, request_digest, steady_ms) {
             Err(refusal) => {
                 events.push(refusal.into());
@@ -162,7 +169,7 @@ impl<S: Service> Machine<S> {
                 (Answer { index: last.index, reply }, None)
             }
             Ok(CallState::New) => {
-                let reply = self.run(op, at, events);
+                let reply = self.run(request, at, events);
                 let ran = S::keep_reply(&reply).map(|kept| LastCall {
                     seq: call.seq,
                     request_digest,

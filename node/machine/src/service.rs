@@ -5,7 +5,7 @@ use std::{error::Error, fmt};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{DecodeError, LogFormat, Operation, Persisted, SessionId, SessionRefusal, Skipped};
+use crate::{Call, DecodeError, LogFormat, Operation, Persisted, SessionId, SessionRefusal, Skipped};
 
 /// A deterministic service, driven by the replicated log.
 ///
@@ -25,12 +25,10 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     type Records: Clone + fmt::Debug + Send + 'static;
     /// Why the state in the database is not one that was written.
     type RestoreError: Error + Clone + PartialEq + Send + 'static;
-    /// The long polls that wait at the leader, indexed by what they wait for. No part of the replicated state.
-    type Waiting: Waitlist<Self::Op>;
 
     /// Applies one committed operation. Must accept whatever the log holds: an entry outlives the limits of the release
     /// that proposed it.
-    fn apply(&mut self, op: &Self::Op, at: At, events: &mut Vec<Self::Event>) -> Self::Reply;
+    fn apply(&mut self, call: &Call<Self::Op>, at: At, events: &mut Vec<Self::Event>) -> Self::Reply;
 
     /// The earliest time at which [`Operation::TICK`] would change something. May be in the past.
     fn next_due_ms(&self) -> Option<u64>;
@@ -48,52 +46,10 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// The reply to a call that is sent again, made from the kept part and the index of the entry that ran the call.
     fn repeat_reply(&self, kept: &[u8], index: u64) -> Result<Self::Reply, DecodeError>;
 
-    /// What the leader does with a call that is not in the log yet. `in_flight` are the long polls that are proposed
-    /// and not applied.
-    fn admit<'a>(&self, op: &Self::Op, in_flight: impl Iterator<Item = &'a Self::Op>) -> Admission;
-
-    /// The memory of what users have added to the state, and can remove.
-    fn memory_bytes(&self) -> u64 {
-        0
-    }
-
-    /// The rest of its memory. The service bounds that by itself, and no user can free it.
+    /// The memory that the service bounds by itself, and that no user can free.
     fn overhead_bytes(&self) -> u64 {
         0
     }
-
-    /// Says who or what holds most of the memory.
-    fn largest_holder(&self) -> Option<String> {
-        None
-    }
-
-    /// Why an operation would give one user too much of the memory `limit`.
-    fn unfair_use(&self, _op: &Self::Op, _limit: u64) -> Option<String> {
-        None
-    }
-
-    /// How much of [`Service::memory_bytes`] counts against `limit` for this operation. `None` if it adds nothing that lasts.
-    fn memory_before(&self, _op: &Self::Op, _limit: u64) -> Option<u64> {
-        None
-    }
-
-    /// The reply when there is nothing to give, if `op` is a long poll: an operation that may wait at the leader until
-    /// there is something. With this reply it changed nothing.
-    fn nothing(op: &Self::Op) -> Option<Self::Reply>;
-
-    /// Whether the long polls in flight may leave something for one that waits.
-    fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Self::Op>) -> bool;
-
-    /// Chooses the `waiting` long polls that are worth proposing now. Returns their numbers in order, each with the
-    /// operation to propose: it may ask for less than the client did, so that others get something too. That of a
-    /// session must stay as it is, because the client may send it again. `proposed` are the operations that will be in
-    /// the log before them. Long polls for which there is nothing must cost no time.
-    fn choose_waiting<'a>(
-        &self,
-        waiting: &Self::Waiting,
-        proposed: impl Iterator<Item = &'a Self::Op>,
-        in_flight: impl Iterator<Item = &'a Self::Op>,
-    ) -> Vec<(u64, Self::Op)>;
 
     /// Every table of this service: schema, writing, snapshots and restoring follow from this list.
     fn tables(&mut self) -> Vec<&mut dyn Persisted>;
@@ -147,30 +103,12 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64;
 }
 
-/// An index of long polls. Each has a number, and those with lower numbers have waited longer.
-pub trait Waitlist<O>: Clone + fmt::Debug + Default + Send + 'static {
-    fn insert(&mut self, number: u64, op: &O, has_session: bool);
-
-    fn remove(&mut self, number: u64);
-}
-
 /// The log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
 pub struct At {
     pub index: u64,
     /// The log time: the greatest stamp so far.
     pub now_ms: u64,
-}
-
-/// What the leader does with a call before it is in the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Admission {
-    /// Proposes it.
-    Propose,
-    /// Answers with [`Service::nothing`], or lets the long poll wait.
-    Nothing,
-    /// Refuses it because a limit is reached. The text has the value and the limit.
-    Full(String),
 }
 
 /// A reply that comes from the machine instead of the service.

@@ -22,6 +22,20 @@ impl raftdeck_machine::Table for StoredConfig {
     type Value = StoredConfig;
 }
 
+/// The settings on which the files of a majority of the voters have agreed last. They apply until [`StoredConfig`] has some.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgreedSettings {
+    /// How often they have changed.
+    pub version: u64,
+    pub settings: String,
+}
+
+impl raftdeck_machine::Table for AgreedSettings {
+    const NAME: &'static str = "agreed_settings";
+    type Key = u64;
+    type Value = AgreedSettings;
+}
+
 /// The position of a variant is its number in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigChange {

@@ -27,7 +27,7 @@ mod table;
 
 pub use self::{
     compare::{Change, Comparison, Load, compare, compare_running},
-    config::{ConfigChange, StoredConfig},
+    config::{AgreedSettings, ConfigChange, StoredConfig},
     controller::plan,
     lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery},
     observed::{Observed, Report},

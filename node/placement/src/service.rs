@@ -6,7 +6,7 @@ use raftdeck_machine::{Feature, Persisted, Tracked};
 use raftdeck_raft::{GroupId, Membership, NodeId, Origin, StorageId};
 use serde::{Deserialize, Serialize};
 
-use crate::{ConfigChange, Group, Lineage, Order, Recovery, Refusal, State, StoredConfig, Table, Zone};
+use crate::{AgreedSettings, ConfigChange, Group, Lineage, Order, Recovery, Refusal, State, StoredConfig, Table, Zone};
 
 /// An operation in the log. New ones are added at the end: the position of a variant is its number there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +43,8 @@ pub enum Op {
     Resume(BTreeMap<GroupId, u32>),
     /// Changes settings or addresses. It needs no table.
     Configure(ConfigChange),
+    /// Records [`AgreedSettings`], as TOML.
+    Agree(String),
 }
 
 impl Op {
@@ -50,6 +52,7 @@ impl Op {
     pub fn format(&self) -> u32 {
         match self {
             Op::Configure(_) => Feature::StoredConfig.since().0,
+            Op::Agree(_) => Feature::LoggedRetention.since().0,
             Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_) => 4,
             _ => 3,
         }
@@ -62,6 +65,7 @@ pub struct Placement {
     stored: Tracked<Stored>,
     origins: Tracked<Origins>,
     config: Tracked<StoredConfig>,
+    agreed: Tracked<AgreedSettings>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -107,6 +111,11 @@ impl Placement {
     pub fn config(&self) -> &StoredConfig {
         static NONE: StoredConfig = StoredConfig { version: 0, settings: String::new(), addresses: BTreeMap::new() };
         self.config.get(&KEY).unwrap_or(&NONE)
+    }
+
+    pub fn agreed(&self) -> &AgreedSettings {
+        static NONE: AgreedSettings = AgreedSettings { version: 0, settings: String::new() };
+        self.agreed.get(&KEY).unwrap_or(&NONE)
     }
 
     pub fn lineage(&self) -> &Lineage {
@@ -162,7 +171,16 @@ impl Placement {
                 }
                 return Ok(());
             }
+            Op::Agree(settings) => {
+                if self.agreed().settings != settings {
+                    self.agreed.insert(KEY, AgreedSettings { version: self.agreed().version + 1, settings });
+                }
+                return Ok(());
+            }
             Op::Configure(change) => {
+                if change == ConfigChange::ForgetAll {
+                    self.agreed.remove(&KEY);
+                }
                 let mut config = self.config().clone();
                 config.apply(change);
                 self.config.insert(KEY, config);
@@ -192,13 +210,13 @@ impl Placement {
         self.origins.get_mut(&KEY).expect("it exists now")
     }
 
-    pub fn persisted(&mut self) -> [&mut dyn Persisted; 3] {
-        [&mut self.stored, &mut self.origins, &mut self.config]
+    pub fn persisted(&mut self) -> [&mut dyn Persisted; 4] {
+        [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed]
     }
 
     /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
     pub fn digest(&self) -> u64 {
-        self.stored.digest().wrapping_add(self.config.digest())
+        self.stored.digest().wrapping_add(self.config.digest()).wrapping_add(self.agreed.digest())
     }
 }
 
@@ -219,6 +237,7 @@ impl fmt::Display for Op {
             Op::MoveReplica { group, from, to } => write!(f, "move group {} from {from} to {to}", group.0),
             Op::MoveLeader { group, to } => write!(f, "let {to} lead group {}", group.0),
             Op::Configure(change) => write!(f, "{change}"),
+            Op::Agree(_) => f.write_str("take the settings of the files"),
             Op::Clear => f.write_str("clear the placement"),
             Op::Resume(_) => f.write_str("record the generations"),
             Op::Found(_) => f.write_str("record the origin"),

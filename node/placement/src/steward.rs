@@ -73,20 +73,20 @@ impl Steward {
         let silent_ticks = self.silent_ticks;
         let heard =
             || raft.followers().filter(|(_, view)| view.heard_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks));
-        let ready = heard()
-            .filter(|(_, view)| !view.damaged && view.matched >= previous_commit.max(raft.log().membership_index()));
+        let ready = heard().filter(|(_, view)| {
+            !view.damaged && !view.needs_snapshot && view.matched >= previous_commit.max(raft.log().membership_index())
+        });
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
         let next = self.next_membership(current, &wanted, &ready);
         // A leader that is about to lose its vote hands over first if it can, so that its clients get their answers.
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
-        let is_able = |node: &&NodeId| [&wanted, &ready, &current.voters].iter().all(|set| set.contains(node));
+        let is_able = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
         // Only a new row interrupts a refill. The wanted leader may have handed over because it cannot make a snapshot.
-        let refilled = heard().filter(|(node, view)| {
-            view.next <= raft.log().start().index || (self.refilled.contains(node) && !ready.contains(node))
-        });
+        let refilled = heard()
+            .filter(|(node, view)| view.needs_snapshot || (self.refilled.contains(node) && !ready.contains(node)));
         self.refilled = refilled.map(|(node, _)| node).collect();
         let stays = !self.refilled.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {

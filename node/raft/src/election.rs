@@ -39,7 +39,7 @@ impl Node {
     pub(crate) fn may_campaign(&self) -> bool {
         let memberships = [self.membership(), self.log.membership_at(self.commit)];
         let is_voter = memberships.iter().any(|m| m.counts(self.id(), self.config.storage));
-        self.damage().is_none() && !self.is_installing() && !self.is_halted() && is_voter
+        self.damage().is_none() && !self.is_installing() && !self.is_halted() && is_voter && !self.lacks_state
     }
 
     /// The nodes that are asked before the first election; none if the log has entries.
@@ -80,7 +80,7 @@ impl Raft {
 
     /// The election timer has expired.
     pub(crate) fn start_election(&mut self) {
-        if self.node.may_campaign() && !self.node.lets_others_campaign {
+        if self.node.may_campaign() && !self.node.lets_others_campaign && !self.waits_for_fitter_node() {
             self.start_pre_vote();
         } else {
             // This node can only wait, but the leader that it knew is not to be relied on.

@@ -95,10 +95,9 @@ impl Leader {
             // If the target does not take over, wait before the next attempt: nothing can be proposed during a
             // transfer.
             self.own_disk.since = now;
-            let voters = &node.membership().voters;
             let is_able = |peer: &NodeId, progress: &Progress| {
                 let is_heard = progress.heard_at().is_some_and(|at| node.is_recent(at));
-                voters.contains(peer) && !progress.is_damaged() && is_heard
+                self.may_hand_over(node, *peer) && is_heard
             };
             let able = self.followers.iter().filter(|(peer, progress)| is_able(peer, progress));
             let best = able.max_by_key(|(peer, progress)| (progress.matched(), Reverse(**peer)));

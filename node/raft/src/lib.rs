@@ -71,13 +71,16 @@
 //!
 //! `docs/design/raft-pitfalls.md` lists the bugs of other implementations and the tests which show that this one does not have them.
 
+mod archive;
 mod config;
 mod damage;
 mod election;
+mod fitness;
 mod ids;
 mod leader;
 mod log;
 mod lost_disk;
+mod lost_state;
 mod membership;
 mod message;
 #[cfg(test)]
@@ -104,6 +107,7 @@ mod timer;
 mod transfer;
 
 pub use self::{
+    archive::Archive,
     config::{Config, Restart},
     ids::{ReadId, ReadRound, StorageId, WriteSeq},
     log::{Entry, EntryKind, Log, LogStart},

@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::{Index, Membership, Term, WriteSeq};
+use crate::{Archive, Index, Membership, Term, WriteSeq};
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -76,6 +76,7 @@ struct UnderWay {
 /// The log of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
+    archive: Archive,
     start: LogStart,
     entries: Vec<Entry>,
     /// The sum of the entries' weights.
@@ -100,6 +101,7 @@ impl Log {
         assert!(entries.first().is_none_or(|e| e.term >= start.term), "terms fall at the start of the stored log");
         let last = Index(start.index.0 + entries.len() as u64);
         Log {
+            archive: Archive::empty(start.index),
             start,
             bytes: entries.iter().map(Entry::weight_bytes).sum(),
             memberships: entries.iter().filter_map(membership_in).collect(),
@@ -121,6 +123,21 @@ impl Log {
     /// The index of the first entry that holds a membership.
     pub(crate) fn first_membership_index(&self) -> Option<Index> {
         self.memberships.first().map(|(index, _)| *index)
+    }
+
+    #[must_use]
+    pub fn archive(&self) -> &Archive {
+        &self.archive
+    }
+
+    pub(crate) fn archive_after(&mut self, index: Index) {
+        self.start_unwritten |= self.archive.keep_after(index);
+    }
+
+    /// Where a log would begin that was compacted up to an entry of this one.
+    #[must_use]
+    pub fn start_at(&self, index: Index) -> Option<LogStart> {
+        Some(LogStart { index, term: self.term_at(index)?, membership: self.membership_at(index).clone() })
     }
 
     /// Where the log begins.
@@ -259,8 +276,10 @@ impl Log {
     /// Removes the entries up to `index`, which the state machine has on disk.
     pub(crate) fn compact(&mut self, index: Index) {
         assert!(index <= self.durable, "entry {index} is not on disk and would be compacted");
-        let term = self.term_at(index).expect("a compacted entry is in the log");
-        self.move_start(LogStart { index, term, membership: self.membership_at(index).clone() });
+        let start = self.start_at(index).expect("a compacted entry is in the log");
+        let count = self.count_to(index);
+        self.archive.add(self.start.term, &self.entries[..count]);
+        self.move_start(start);
     }
 
     /// Moves the start forward and keeps the entries after it.
@@ -278,6 +297,7 @@ impl Log {
     /// they are on disk yet: an acknowledgement of them may be waiting for a write that is in flight, and must not
     /// vouch for entries that the next write removes.
     pub(crate) fn begin_after(&mut self, start: LogStart) {
+        self.archive = Archive::empty(start.index);
         if self.term_at(start.index) == Some(start.term) {
             self.move_start(start);
             return;

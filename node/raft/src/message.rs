@@ -143,6 +143,8 @@ pub struct Rejection {
     pub hint: (Index, Term),
     /// The follower's disk is damaged.
     pub damaged: bool,
+    /// The follower takes no entries, but only a snapshot as of this entry or a later one. The other fields then say nothing.
+    pub wants_snapshot: Option<Index>,
 }
 
 /// Why a vote was refused.

@@ -20,7 +20,7 @@
 //!
 //! # Caveats
 //!
-//! The bounds are small: one or two crashes, changes or elections beside a leader. Snapshots, compaction, batches of
+//! The bounds are small: one or two crashes, changes or elections beside a leader. The chunks of snapshots, batches of
 //! writes that complete together and persistent state machines are left to the simulator. The model checks that nothing
 //! wrong happens, and that each exploration reaches what it is about; it does not check liveness.
 
@@ -194,6 +194,30 @@ fn a_disk_is_damaged() {
     let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Refill];
     let (timeouts, may_crash) = (vec![nodes([2])], nodes([3]));
     explore(Bounds { name: "damage", at_most, timeouts, may_crash, batch_entries_max: 1, reached, ..with_leader() });
+}
+
+#[test]
+fn a_node_that_has_lost_its_state_votes() {
+    let at_most = Times { state_losses: 1, proposals: 1, ..Times::default() };
+    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Refill];
+    let (timeouts, may_crash) = (vec![nodes([2, 3])], nodes([1, 3]));
+    explore(Bounds { name: "lost state", at_most, timeouts, may_crash, reached, ..with_leader() });
+}
+
+#[test]
+fn a_node_drops_its_state_for_a_snapshot_that_was_committed_without_it() {
+    let at_most =
+        Times { allowed_drops: 2, proposals: 1, compactions: 1, losses: 1, broken_links: 1, ..Times::default() };
+    let reached = vec![Reached::Drop, Reached::Refill];
+    explore(Bounds { name: "dropped state", at_most, reached, ..with_leader() });
+}
+
+/// The counterexample to a resync without the leader's consent: one node is left with the only copy of a committed entry.
+#[test]
+#[should_panic(expected = "not always: committed entries stay on a majority")]
+fn a_current_node_cannot_drop_its_state_on_its_own() {
+    let at_most = Times { free_drops: 1, proposals: 1, heartbeats: 1, ..Times::default() };
+    explore(Bounds { name: "free drop", at_most, may_crash: nodes([3]), reached: Vec::new(), ..with_leader() });
 }
 
 #[test]

@@ -23,6 +23,9 @@ pub(crate) struct Node {
     pub(crate) log: Log,
     /// Everything up to this index is committed.
     pub(crate) commit: Index,
+    /// See `lost_state` and `fitness`.
+    pub(crate) lacks_state: bool,
+    pub(crate) unfit: BTreeSet<NodeId>,
     /// Appends of this term have shown that the log equals the leader's up to this index.
     pub(crate) agreed: Index,
     pub(crate) election_timer: ElectionTimer,
@@ -92,17 +95,21 @@ impl Node {
         let log = Log::restore(start, entries);
         let (last, last_term) = log.last();
         assert!(applied <= last, "entry {applied} was applied, but the log ends at {last}");
+        let lacks_state = applied < log.start().index;
         assert!(
-            applied >= log.start().index,
-            "the log begins after {}, but only {applied} was applied",
+            !lacks_state || applied == Index(0),
+            "the log begins after {}, but {applied} was applied",
             log.start().index
         );
+        let commit = applied.max(log.start().index);
         assert!(hard.term >= last_term, "the log ends in {last_term}, but the stored term is {}", hard.term);
         let mut node = Node {
             now: 0,
             hard,
             log,
-            commit: applied,
+            commit,
+            lacks_state,
+            unfit: BTreeSet::new(),
             agreed: Index(0),
             election_timer: ElectionTimer::new(config.seed),
             leader_heard_at: None,
@@ -113,7 +120,7 @@ impl Node {
             snapshot: None,
             snapshot_requested: false,
             receiving: None,
-            delivered: applied,
+            delivered: commit,
             output: Output::default(),
             state: None,
             origin: Origin::default(),
@@ -139,6 +146,10 @@ impl Node {
 
     pub(crate) fn term(&self) -> Term {
         self.hard.term
+    }
+
+    pub(crate) fn hard(&self) -> HardState {
+        self.hard
     }
 
     pub(crate) fn voted_for(&self) -> Option<NodeId> {
@@ -198,6 +209,12 @@ impl Node {
         }
     }
 
+    /// Sends an append of a leader, whose term is on disk. The driver adds the entries up to `last`.
+    pub(crate) fn send_archived(&mut self, to: NodeId, append: Body, last: Index) {
+        let envelope = self.envelope(to, self.hard.term, append);
+        self.output.send_archived.push((envelope, last));
+    }
+
     /// Whether the same message is about to leave.
     pub(crate) fn is_in_output(&self, to: NodeId, body: &Body) -> bool {
         self.output.send_now.iter().any(|sent| (sent.to, sent.term, &sent.body) == (to, self.hard.term, body))
@@ -233,7 +250,8 @@ impl Node {
             self.written = (self.hard, seq);
         }
         let (start, from, entries) = self.log.take_unwritten(seq);
-        self.output.write = Some(Write { seq, hard: self.hard, start, from, entries });
+        let archived = self.log.archive().count();
+        self.output.write = Some(Write { seq, hard: self.hard, start, from, entries, archived });
         Some(seq)
     }
 

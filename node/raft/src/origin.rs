@@ -77,10 +77,12 @@ impl Raft {
         }
     }
 
-    /// Whether this replica has entries that a later generation of the group replaces.
+    /// Whether this replica has entries that a later generation of the group replaces. One without its state cannot tell.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
-        self.node.origin.generation < self.node.newest_generation && self.node.log.last().0 > Index(0)
+        self.node.origin.generation < self.node.newest_generation
+            && self.node.log.last().0 > Index(0)
+            && !self.lacks_state()
     }
 
     /// The group goes on with another log. The replica takes part in nothing any more.

@@ -39,6 +39,8 @@ pub struct Write {
     pub from: Index,
     /// Contiguous from `from`; empty when only term or vote have changed.
     pub entries: Vec<Entry>,
+    /// So many of the entries up to the start must stay readable, see [`Archive`](crate::Archive).
+    pub archived: usize,
 }
 
 /// Everything to do after some inputs.
@@ -51,6 +53,8 @@ pub struct Output {
     pub send_now: Vec<Envelope>,
     /// Messages that may leave only when the write `after` is durable.
     pub send_durable: Vec<Envelope>,
+    /// Appends that may leave when the driver has read their entries, up to this one, from the [`Archive`](crate::Archive).
+    pub send_archived: Vec<(Envelope, Index)>,
     /// The newest write, in this output or an earlier one.
     pub after: WriteSeq,
     /// Newly committed entries, to be applied in order.

@@ -86,6 +86,8 @@ struct Round {
 pub(crate) struct Progress {
     matched: Index,
     next: Index,
+    /// The last entry that was sent from the archive.
+    pub(crate) last_archived: Index,
     /// When the leader last received a message of the follower; at first, when the leader was elected. `None` after the
     /// leader's process did not run for a while.
     heard_at: Option<u64>,
@@ -93,6 +95,8 @@ pub(crate) struct Progress {
     storage: Option<StorageId>,
     /// The follower's disk has lost entries that it acknowledged.
     damaged: bool,
+    /// It takes only a snapshot, as of this entry or a later one.
+    wanted_snapshot: Option<Index>,
     /// The latest round of reads that the follower has confirmed.
     read_round: ReadRound,
     /// The highest commit index that was sent to the follower.
@@ -111,9 +115,11 @@ impl Progress {
         Progress {
             matched: Index(0),
             next: last.next(),
+            last_archived: Index(0),
             heard_at: Some(now),
             storage: None,
             damaged: false,
+            wanted_snapshot: None,
             read_round: ReadRound(0),
             commit_sent: Index(0),
             round: None,
@@ -156,6 +162,16 @@ impl Progress {
 
     pub(crate) fn set_damaged(&mut self, damaged: bool) {
         self.damaged = damaged;
+    }
+
+    pub(crate) fn wanted_snapshot(&self) -> Option<Index> {
+        self.wanted_snapshot
+    }
+
+    pub(crate) fn wants_snapshot(&mut self, at_least: Index) {
+        if self.wanted_snapshot.replace(at_least).is_none() {
+            self.probe_again();
+        }
     }
 
     pub(crate) fn read_round(&self) -> ReadRound {
@@ -286,6 +302,7 @@ impl Progress {
 
     /// The follower has everything up to `index`. Returns whether replicating begins with this answer.
     pub(crate) fn acknowledged(&mut self, index: Index) -> bool {
+        self.wanted_snapshot = None;
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched.next());
         match &mut self.mode {
@@ -308,6 +325,7 @@ impl Progress {
     /// had on disk: it has lost its log, and asking again at once would go round in circles, so the next probe is sent
     /// when this one is overdue.
     pub(crate) fn rejected(&mut self, prev: Index, at: Index) -> bool {
+        self.wanted_snapshot = None;
         if self.damaged && prev <= self.matched {
             self.matched = at.min(prev.prev());
         }

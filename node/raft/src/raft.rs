@@ -189,6 +189,11 @@ impl Raft {
         }
     }
 
+    /// From now on, the compacted entries after this one stay in the [`Archive`](crate::Archive). Earlier ones leave it.
+    pub fn archive_after(&mut self, index: Index) {
+        self.node.log.archive_after(index);
+    }
+
     /// The link to a peer broke: messages on their way are lost.
     pub fn link_lost(&mut self, peer: NodeId) {
         if let Role::Leader(leader) = &mut self.role {

@@ -71,6 +71,9 @@ impl Leader {
         let (at, _) = node.log.agreement_possible_at(hint, hint_term);
         let progress = self.progress_of(peer);
         let before = progress.sending();
+        if let Some(at_least) = rejection.wants_snapshot {
+            return progress.wants_snapshot(at_least);
+        }
         progress.set_damaged(rejection.damaged);
         if progress.rejected(rejection.prev, at) && before != Sending::Probing {
             node.observe(Observation::Sending { peer, how: Sending::Probing, cause: Cause::Answer { message } });
@@ -121,12 +124,18 @@ impl Node {
     /// Sends a follower all entries that its window has room for, or offers it a snapshot if it needs compacted ones.
     fn send_entries(&mut self, peer: NodeId, progress: &mut Progress) {
         while progress.may_send(self.log.last().0, self.config.window()) {
+            if self.needs_snapshot(progress) {
+                return self.offer_snapshot(peer, progress);
+            }
             let prev = progress.next().prev();
             let Some(prev_term) = self.log.term_at(prev) else {
-                assert!(prev < self.log.start().index, "a leader lacks an entry of its own log");
-                self.offer_snapshot(peer, progress);
-                return;
+                self.send_from_archive(peer, progress);
+                continue;
             };
+            // These would overtake the entries that the driver is still reading.
+            if progress.in_flight() > 0 && progress.matched() < progress.last_archived {
+                return;
+            }
             // The first membership entry binds the founders to their directories. A new disk that had only the entries before it
             // would take itself for a founder.
             let binding = self.log.first_membership_index().filter(|_| prev == Index(0));
@@ -137,6 +146,21 @@ impl Node {
             progress.sent(last, entries.iter().map(Entry::weight_bytes).sum(), self.now);
             self.send_now(peer, Body::Append(Append { prev: (prev, prev_term), entries, commit: self.commit }));
         }
+    }
+
+    pub(crate) fn needs_snapshot(&self, progress: &Progress) -> bool {
+        progress.next() <= self.log.archive().after() || progress.wanted_snapshot().is_some()
+    }
+
+    fn send_from_archive(&mut self, peer: NodeId, progress: &mut Progress) {
+        let prev = progress.next().prev();
+        let batch = self.log.archive().batch(prev, self.config.batch_entries_max, self.config.batch_bytes_max);
+        let batch = batch.expect("a leader has each entry of its own log");
+        progress.last_archived = batch.last;
+        progress.sent_commit(batch.last);
+        progress.sent(batch.last, batch.bytes, self.now);
+        let append = Append { prev: (prev, batch.prev_term), entries: Vec::new(), commit: self.commit };
+        self.send_archived(peer, Body::Append(append), batch.last);
     }
 
     /// Sends a heartbeat to a follower.
@@ -165,6 +189,9 @@ impl Node {
             return; // The snapshot may replace the whole log. The leader sends the entries again.
         }
         let Append { prev: (prev, prev_term), entries, commit } = append;
+        if self.lacks_state {
+            return self.ask_for_snapshot(leader, prev, self.commit);
+        }
         let damaged = self.damage().is_some();
         if prev < self.log.start().index {
             // A leader that does not know what this node has. It has every committed entry, so the logs agree up to
@@ -174,7 +201,7 @@ impl Node {
         }
         if self.log.term_at(prev) != Some(prev_term) {
             let hint = self.log.agreement_possible_at(prev, prev_term);
-            self.send_now(leader, Body::Rejected(Rejection { prev, hint, damaged }));
+            self.send_now(leader, Body::Rejected(Rejection { prev, hint, damaged, wants_snapshot: None }));
             return;
         }
         let last = Index(prev.0 + entries.len() as u64);
@@ -210,6 +237,9 @@ impl Node {
         if !self.is_installing() {
             self.commit_up_to(commit.min(self.agreed));
             self.check_damage();
+            if self.lacks_state {
+                self.ask_for_snapshot(leader, self.commit, self.commit);
+            }
         }
         self.reply_to_heartbeat(leader, read);
     }

@@ -17,7 +17,7 @@
 //! they do not delay heartbeats.
 //!
 //! Laws:
-//! - a snapshot at or below the commit index is never installed: it would undo committed entries;
+//! - a snapshot below the commit index is never installed: it would undo committed entries;
 //! - no entry is appended while a snapshot is being installed;
 //! - the stored chunks belong to one snapshot, in order and without gaps.
 
@@ -82,7 +82,7 @@ impl Node {
     /// Offers the newest snapshot to a follower that needs compacted entries, or requests one if there is none that is
     /// new enough.
     pub(crate) fn offer_snapshot(&mut self, peer: NodeId, progress: &mut Progress) {
-        let at_least = self.log.start().index;
+        let at_least = self.log.archive().after().max(progress.wanted_snapshot().unwrap_or_default());
         match &self.snapshot {
             Some(meta) if meta.start.index >= at_least => {
                 let offer = Body::SnapshotOffer(Box::new(meta.clone()));
@@ -104,7 +104,10 @@ impl Node {
 impl Node {
     /// The leader offers a snapshot.
     pub(crate) fn handle_snapshot_offer(&mut self, leader: NodeId, meta: SnapshotMeta) {
-        if meta.start.index <= self.commit {
+        if !self.can_use_snapshot(meta.start.index) {
+            if self.lacks_state {
+                return self.ask_for_snapshot(leader, self.commit, self.commit);
+            }
             let (index, damaged) = (self.commit, self.damage().is_some());
             self.send_durable(leader, Body::Appended { index, damaged });
             return;
@@ -149,6 +152,7 @@ impl Node {
 impl Raft {
     /// The first `bytes` of a snapshot are stored.
     pub fn chunk_stored(&mut self, id: SnapshotId, bytes: u64) {
+        let is_useful = self.node.can_use_snapshot(id.index);
         let receiving = self.node.receiving.as_mut().filter(|r| r.meta.id() == id && !r.installing);
         let Some(receiving) = receiving else { return };
         let size = receiving.meta.bytes;
@@ -158,7 +162,7 @@ impl Raft {
             if let Role::Follower { leader: Some(leader) } = self.role {
                 self.node.ask_for_chunk(leader);
             }
-        } else if id.index > self.node.commit {
+        } else if is_useful {
             receiving.installing = true;
             let meta = receiving.meta.clone();
             self.node.output.snapshots.push(SnapshotTask::Install(meta));
@@ -173,8 +177,13 @@ impl Raft {
         let installed = node.receiving.take().filter(|receiving| receiving.installing && receiving.meta == meta);
         assert!(installed.is_some(), "a snapshot was installed that was not requested");
         let index = meta.start.index;
-        assert!(index > node.commit, "a snapshot at {index} would undo committed entries, up to {}", node.commit);
+        assert!(
+            node.can_use_snapshot(index),
+            "a snapshot at {index} would undo committed entries, up to {}",
+            node.commit
+        );
         node.log.begin_after(meta.start);
+        node.lacks_state = false;
         node.commit = index;
         node.delivered = index;
         node.agreed = node.agreed.max(index).min(node.log.last().0);

@@ -20,6 +20,8 @@ pub struct PeerView {
     pub heard_ticks_ago: Option<u64>,
     /// The follower's disk has lost entries, and the leader is sending them again.
     pub damaged: bool,
+    /// Entries cannot bring the follower further.
+    pub needs_snapshot: bool,
     /// The bytes of a snapshot that the follower has stored; `None` if it is not receiving one.
     pub snapshot_offset: Option<u64>,
 }
@@ -150,6 +152,7 @@ impl Raft {
             in_flight: progress.in_flight(),
             heard_ticks_ago: progress.heard_at().map(|at| self.node.now - at),
             damaged: progress.is_damaged(),
+            needs_snapshot: self.node.needs_snapshot(progress),
             snapshot_offset: progress.snapshot_offset(),
         }
     }

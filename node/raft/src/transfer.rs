@@ -30,6 +30,8 @@ pub enum TransferError {
     NoVoter,
     /// The target's disk is damaged.
     Damaged,
+    /// See [`Raft::may_lead`].
+    Unfit,
     /// Another transfer is in flight.
     UnderWay { target: NodeId },
 }
@@ -52,7 +54,8 @@ impl Raft {
         }
         match leader.followers.get(&target) {
             Some(progress) if progress.is_damaged() => return Err(TransferError::Damaged),
-            Some(_) if node.membership().voters.contains(&target) => {}
+            Some(_) if leader.may_hand_over(node, target) => {}
+            Some(_) if node.membership().voters.contains(&target) => return Err(TransferError::Unfit),
             Some(_) | None => return Err(TransferError::NoVoter),
         }
         node.begin_transfer(target, true);
@@ -63,7 +66,7 @@ impl Raft {
     pub(crate) fn handle_timeout_now(&mut self, from: NodeId, message: u64) {
         // With an empty log, the request was meant for a lost disk. Other empty nodes would elect this one, and found a second log.
         let has_log = self.node.log.last().0 > Index(0);
-        if self.role() == RoleKind::Follower && self.leader() == Some(from) && has_log && self.node.may_campaign() {
+        if self.role() == RoleKind::Follower && self.leader() == Some(from) && has_log && self.may_lead(self.id()) {
             self.start_campaign(Cause::TransferAsked { from, message }, true);
         }
     }

@@ -1,14 +1,15 @@
 //! Decides which settings and handlers are in effect on a node, and whether its file differs from the rest of the cluster.
 //!
-//! Settings come from the node's file until the log of group 1 has some. Handlers never enter the log: nodes tell each other only
-//! their names.
+//! Settings act through the log of group 1. Until the first `config apply`, its leader writes there what the files of a majority of the
+//! voters agree on. Handlers never enter the log: nodes tell each other only their names.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use raftdeck_placement::StoredConfig;
+use raftdeck_machine::{Feature, LogFormat};
+use raftdeck_placement::Placement;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, QueueSettings, RetentionScope, SettingDifference},
@@ -24,10 +25,17 @@ pub struct ConfigSources {
     /// It applies if the file names none.
     default_scope: RetentionScope,
     stored: Option<ClusterSettings>,
-    version: u64,
+    version: Version,
     /// The file, with the settings of the log.
     effective: Arc<ClusterFile>,
     peers: BTreeMap<NodeId, Peer>,
+}
+
+/// How often the settings in the log have changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Version {
+    applied: u64,
+    agreed: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -57,7 +65,14 @@ impl ConfigSources {
     #[must_use]
     pub fn new(file: Arc<ClusterFile>, default_scope: RetentionScope) -> ConfigSources {
         let effective = Arc::clone(&file);
-        ConfigSources { file, default_scope, stored: None, version: 0, effective, peers: BTreeMap::new() }
+        ConfigSources {
+            file,
+            default_scope,
+            stored: None,
+            version: Version::default(),
+            effective,
+            peers: BTreeMap::new(),
+        }
     }
 
     pub fn set_file(&mut self, file: Arc<ClusterFile>) {
@@ -65,10 +80,31 @@ impl ConfigSources {
         self.combine();
     }
 
-    pub fn set_stored(&mut self, stored: &StoredConfig) {
-        self.version = stored.version;
-        self.stored = ClusterSettings::parse(&stored.settings).ok();
+    /// Takes the settings of this node's replica of group 1.
+    pub fn set_stored(&mut self, placement: &Placement) {
+        self.version = Version { applied: placement.config().version, agreed: placement.agreed().version };
+        let settings = if self.is_applied() { &placement.config().settings } else { &placement.agreed().settings };
+        self.stored = ClusterSettings::parse(settings).ok();
         self.combine();
+    }
+
+    /// Whether there was a `config apply`, so that files change no setting of the cluster.
+    #[must_use]
+    pub fn is_applied(&self) -> bool {
+        self.version.applied > 0
+    }
+
+    /// The settings that `leader`, which is this node, must write into the log of group 1, if any.
+    #[must_use]
+    pub fn agreement(&self, leader: NodeId, voters: &BTreeSet<NodeId>) -> Option<ClusterSettings> {
+        if self.is_applied() || self.lacks_settings() {
+            return None;
+        }
+        let own = self.file_settings();
+        let files = self.files_of_peers().chain([(leader, &own)]).filter(|(node, _)| voters.contains(node));
+        let agreed =
+            ClusterSettings::agreed(&Vec::from_iter(files.map(|(_, file)| file)), voters.len(), self.stored.as_ref());
+        agreed.filter(|agreed| self.stored.as_ref() != Some(agreed))
     }
 
     fn combine(&mut self) {
@@ -104,7 +140,8 @@ impl ConfigSources {
         NodeConfig {
             settings: self.file_settings().to_toml(),
             handlers: self.file.handlers.keys().cloned().collect(),
-            version: self.version,
+            version: self.version.applied,
+            agreed_version: self.version.agreed,
         }
     }
 
@@ -132,22 +169,36 @@ impl ConfigSources {
         self.peers.iter().filter(|(_, peer)| peer.presence == Presence::Connected)
     }
 
+    fn files_of_peers(&self) -> impl Iterator<Item = (NodeId, &ClusterSettings)> {
+        self.connected().filter_map(|(node, peer)| Some((*node, peer.settings.as_ref()?)))
+    }
+
     fn members(&self) -> impl Iterator<Item = &Peer> {
         self.peers.values().filter(|peer| peer.presence != Presence::NoMember)
     }
 
     /// Whether the log has settings that this node has not received yet, or cannot read.
     fn lacks_settings(&self) -> bool {
-        let is_unreadable = self.version > 0 && self.stored.is_none();
-        is_unreadable || self.members().any(|peer| peer.report.version > self.version)
+        let is_unreadable = self.version != Version::default() && self.stored.is_none();
+        let version_of = |peer: &Peer| Version { applied: peer.report.version, agreed: peer.report.agreed_version };
+        is_unreadable || self.members().any(|peer| version_of(peer) > self.version)
     }
 
-    /// The rules by which this node deletes finished jobs. It deletes none while it lacks the newest settings: an emptied node may
-    /// get the jobs of other groups before it gets group 1, and its file may keep fewer than the log does.
+    /// Whether the retention in the log is about to change, such as after a restart of all nodes with new files.
+    fn awaits_agreement(&self) -> bool {
+        let own = self.file_settings().jobs;
+        !self.is_applied()
+            && self.stored.as_ref().is_some_and(|stored| stored.jobs != own)
+            && self.files_of_peers().all(|(_, file)| file.jobs == own)
+    }
+
+    /// The rules for the finished jobs of a group whose log has this format. They keep all jobs while this node is not sure that it
+    /// has the newest settings. Only a log with older members goes by the file.
     #[must_use]
-    pub fn retention(&self) -> JobSettings {
-        let mut jobs = self.effective.jobs.clone();
-        if self.lacks_settings() {
+    pub fn retention(&self, format: LogFormat) -> JobSettings {
+        let mut jobs = self.settings().jobs;
+        let is_unlogged = self.stored.is_none() && format.has(Feature::LoggedRetention);
+        if is_unlogged || self.lacks_settings() || self.awaits_agreement() {
             jobs.keep_finished = u64::MAX;
             jobs.keep_finished_days = u32::MAX;
             // The queues keep their rules, because another set of them would make storage count all jobs again.
@@ -184,7 +235,7 @@ impl ConfigSources {
 
     /// Finds other settings that at least as many nodes have as `own`.
     fn rival(&self, own: &ClusterSettings) -> Option<(Reference, &ClusterSettings)> {
-        let files = Vec::from_iter(self.connected().filter_map(|(node, peer)| Some((*node, peer.settings.as_ref()?))));
+        let files = Vec::from_iter(self.files_of_peers());
         let peers_with = |wanted: &ClusterSettings| files.iter().filter(|(_, settings)| *settings == wanted).count();
         let agreeing = peers_with(own);
         let (node, settings) = files.iter().copied().find(|&(_, settings)| peers_with(settings) > agreeing)?;
@@ -194,7 +245,45 @@ impl ConfigSources {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_placement::{ConfigChange, Op};
+
     use super::*;
+
+    fn logged(op: &Op) -> Placement {
+        let mut placement = Placement::default();
+        placement.apply(op).unwrap();
+        placement
+    }
+
+    /// What node 1 of three voters writes, if the files of the connected nodes keep so many jobs.
+    fn agreed(files: &[u64], stored: Option<Op>) -> Option<u64> {
+        let mut node = keeping(files[0]);
+        (2..).zip(&files[1..]).for_each(|(id, jobs)| node.heard(NodeId(id), Some(keeping(*jobs).report())));
+        node.set_stored(&stored.map(|op| logged(&op)).unwrap_or_default());
+        Some(node.agreement(NodeId(1), &[1, 2, 3].map(NodeId).into())?.jobs.keep_finished)
+    }
+
+    #[test]
+    fn only_a_majority_of_the_voters_changes_a_setting() {
+        let stored = || Some(Op::Agree(keeping(9).report().settings));
+        assert_eq!(agreed(&[5], None), None);
+        assert_eq!(agreed(&[5, 9], None), Some(9));
+        assert_eq!(agreed(&[5, 9, 9], stored()), None);
+        assert_eq!(agreed(&[5, 6, 7, 5, 5], stored()), None, "nodes 4 and 5 have no vote");
+        assert_eq!(agreed(&[9, 5, 5], stored()), Some(5));
+        assert_eq!(agreed(&[5, 5, 5], Some(Op::Configure(ConfigChange::Settings(keeping(9).report().settings)))), None);
+    }
+
+    #[test]
+    fn nothing_is_deleted_by_a_file_or_by_settings_that_all_files_have_left() {
+        let mut node = keeping(9);
+        assert_eq!(node.retention(LogFormat(5)).keep_finished, 9);
+        assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
+        node.set_stored(&logged(&Op::Agree(keeping(5).report().settings)));
+        assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
+        node.heard(NodeId(2), Some(keeping(5).report()));
+        assert_eq!(node.retention(LogFormat(6)).keep_finished, 5);
+    }
 
     fn keeping(jobs: u64) -> ConfigSources {
         let mut file = ClusterFile::default();
@@ -215,13 +304,13 @@ mod tests {
     fn a_node_deletes_nothing_until_it_has_the_settings_that_a_peer_has() {
         let mut node = keeping(5);
         node.heard(NodeId(2), Some(NodeConfig { version: 1, ..keeping(5).report() }));
-        assert_eq!(node.retention().keep_finished, u64::MAX);
+        assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
         node.set_presence(|_| Presence::Disconnected);
-        assert_eq!(node.retention().keep_finished, u64::MAX);
-        node.set_stored(&StoredConfig { version: 1, settings: "unknown = 1".into(), ..Default::default() });
-        assert_eq!(node.retention().keep_finished, u64::MAX);
-        node.set_stored(&StoredConfig { version: 1, settings: keeping(9).report().settings, ..Default::default() });
-        assert_eq!(node.retention().keep_finished, 9);
+        assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
+        node.set_stored(&logged(&Op::Configure(ConfigChange::Settings("unknown = 1".into()))));
+        assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
+        node.set_stored(&logged(&Op::Configure(ConfigChange::Settings(keeping(9).report().settings))));
+        assert_eq!(node.retention(LogFormat(5)).keep_finished, 9);
         assert_eq!(node.deviation().unwrap().0, Reference::Log);
     }
 

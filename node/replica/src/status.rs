@@ -58,16 +58,19 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         term: raft.term().0,
         leader: raft.leader().map_or(0, |node| node.0),
         in_touch: raft.in_touch(),
+        lacks_state: raft.lacks_state(),
         commit: raft.commit().0,
         last: raft.log().last().0.0,
         voters: membership.voters.union(&membership.outgoing).map(|node| node.0).collect(),
         joining: (&membership.voters - &membership.outgoing).iter().filter(|_| is_joint).map(|node| node.0).collect(),
         leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
-        damaged: raft.is_damaged() || is_halted(raft),
+        damaged: !raft.is_whole() || is_halted(raft),
         last_term: raft.log().last().1.0,
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
+        stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
+        commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
         live_jobs: state.jobs.live_count() as u64,
         job_counts: JobState::ALL.map(|of| state.jobs.total_counts().get(of)).into(),
         settled_epoch: report.as_ref().map(|report| report.epoch.0),
@@ -150,9 +153,11 @@ pub fn replica_status(
         state_hash: machine.state_hash(),
         voters: raft.membership().voters.union(&raft.membership().outgoing).map(|n| n.0).collect(),
         membership: Some(membership::to_wire(raft.membership())),
-        damaged: raft.is_damaged() || is_halted(raft),
+        damaged: !raft.is_whole() || is_halted(raft),
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
+        stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
+        commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
         clock_ahead_ms: replica.clock_off_by_ms(),
         heard_ms: raft.leaderless_ticks() * tick_ms,
         election_left_ms: left * tick_ms,
@@ -222,7 +227,7 @@ pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> V
 /// Whether a replica is empty or damaged, or waits for its vote. A rolling update must not stop the next node meanwhile.
 pub fn is_refilling(raft: &Raft) -> bool {
     let membership = raft.membership();
-    raft.is_damaged()
+    !raft.is_whole()
         || raft.log().last().0 == Index(0)
         || !membership.admits(raft.id(), raft.storage())
         || membership.learners.get(&raft.id()).is_some_and(|learner| learner.promote)
@@ -240,7 +245,7 @@ mod tests {
         let job = |queue: String| NewJob { queue: queue.into(), handler: "h".into(), ..NewJob::default() };
         let mut jobs: Vec<NewJob> = (0..5_000).map(|order| job(format!("order-{order:05}"))).collect();
         jobs.extend((0..3).map(|_| job("order-04500-busy".into())));
-        machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs }), None));
+        machine.apply(1, &Command::of(1, Op::Submit(Submit::of(jobs)), None));
         let mut busiest = BusiestQueues::default();
         for _ in 0..3 {
             assert_eq!(busiest.look(machine.service()).len(), QUEUES_MAX);

@@ -13,6 +13,7 @@ pub mod parse;
 pub mod part;
 pub mod player;
 pub mod programs;
+pub mod shell;
 pub mod statement;
 pub mod value;
 pub mod words;

@@ -33,6 +33,8 @@ pub enum Update {
     Keys(NodeId, Arc<wire::KeysSummary>),
     /// A node observed something.
     Observed(Box<wire::Observation>),
+    /// A node sent a message.
+    Sent(wire::SentMessage),
     /// A line of the scenario, or a fault of the seed.
     Action(String, ActionKind),
     /// The answer to a client.

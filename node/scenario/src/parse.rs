@@ -12,6 +12,7 @@ use crate::{
     messages::{Arrival, Forgery, Traffic},
     part::{self, Part},
     programs::{Figure, Program, Recipe},
+    shell::{self, ShellLine},
     statement::{
         ClockSetting, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
         Scenario, Statement, View,
@@ -43,11 +44,20 @@ impl Scenario {
     pub fn parse(text: &str) -> Result<Scenario, ParseError> {
         let (mut lines, mut samples) = (Vec::new(), Samples::default());
         let mut has_cluster = false;
+        // `kill leader` ends a node, unless a program has that name.
+        let mut has_program_leader = false;
         for (number, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.starts_with("  ")) {
             let wrong = |message: String| ParseError { line: number, message };
-            let command = value::fill(code(text), |words| samples.value(words)).and_then(|code| line(&code));
-            let command = command.map_err(wrong)?;
+            let mut command = with_values(text, |words| samples.value(words)).map_err(wrong)?;
             match &command {
+                Some(Statement::Spawn(programs)) if has_cluster => {
+                    has_program_leader |= programs.iter().any(|program| program.name == "leader");
+                }
+                Some(Statement::End { names, revoke: false })
+                    if has_cluster && names == &["leader"] && !has_program_leader =>
+                {
+                    command = Some(Statement::Shell(ShellLine::parse(code(text)).map_err(wrong)?));
+                }
                 Some(Statement::Cluster { .. }) => has_cluster = true,
                 Some(Statement::Let(name, value)) => samples.name(name, value),
                 None | Some(Statement::Lesson(Part::Title(_) | Part::Simulated(_))) => {}
@@ -58,6 +68,21 @@ impl Scenario {
         }
         if has_cluster { Ok(Scenario { lines }) } else { Err(ParseError { line: 1, message: FIRST.into() }) }
     }
+
+    /// Returns the lines that read as statements, but are skipped because they are indented.
+    #[must_use]
+    pub fn warnings(text: &str) -> Vec<ParseError> {
+        // The values of a skipped line have no meaning, so any that fits will do.
+        let is_statement = |line: &str| {
+            let mut samples = Samples::default();
+            let mut reads_with =
+                |guess: &str| with_values(line, |words| samples.value(words).or_else(|_| Ok(guess.into())));
+            ["n1", "1"].into_iter().any(|guess| matches!(reads_with(guess), Ok(Some(_))))
+        };
+        let skipped = (1..).zip(text.lines()).filter(|(_, line)| line.starts_with("  ") && is_statement(line));
+        let message = |text: &str| format!("{:?} is not run, because it is indented", text.trim());
+        skipped.map(|(line, text)| ParseError { line, message: message(text) }).collect()
+    }
 }
 
 impl Line {
@@ -67,7 +92,7 @@ impl Line {
     /// A value is unknown, or the command is not valid with it.
     pub fn fill(&self, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Line, String> {
         let code = code(&self.text);
-        if !code.contains('{') {
+        if !code.contains('{') || shell::is_quoted(code) {
             return Ok(self.clone());
         }
         let text = value::fill(code, value)?;
@@ -82,10 +107,24 @@ fn code(text: &str) -> &str {
     text.split('#').next().unwrap_or_default()
 }
 
+/// Parses a whole line. `value` gets the words between each pair of braces.
+fn with_values(text: &str, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Option<Statement>, String> {
+    if shell::is_quoted(code(text)) {
+        return Ok(Some(Statement::Shell(ShellLine::parse(text)?)));
+    }
+    line(&value::fill(code(text), value)?)
+}
+
 /// Parses a line without its comment; `None` if it has no command.
 fn line(code: &str) -> Result<Option<Statement>, String> {
     let words: Vec<&str> = code.split_whitespace().collect();
-    if words.is_empty() { Ok(None) } else { command(&words).map(Some) }
+    if words.is_empty() {
+        return Ok(None);
+    }
+    match command(&words) {
+        Err(_) if shell::is_meant(&words) => Ok(Some(Statement::Shell(ShellLine::parse(code)?))),
+        statement => statement.map(Some),
+    }
 }
 
 /// Parses the words of one line.

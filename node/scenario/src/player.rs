@@ -115,6 +115,7 @@ impl<W: World> Player<W> {
                     Statement::End { names, revoke } => names.iter().try_for_each(|name| self.end(name, *revoke))?,
                     Statement::Ask(_, Request::Submit(count)) => self.clients += count,
                     Statement::Ask(..) => self.clients += 1,
+                    Statement::Shell(line) if line.is_submit() => self.clients += 1,
                     _ => {}
                 }
                 self.world.act(command)
@@ -196,6 +197,7 @@ impl Statement {
             | Statement::Network(_)
             | Statement::Disk(..)
             | Statement::Clock(..) => Some(ActionKind::Fault),
+            Statement::Shell(line) => Some(line.action),
             Statement::Age(..) => Some(ActionKind::Kill),
             Statement::Heal | Statement::Unclog(..) => Some(ActionKind::Repair),
             Statement::Do(act, _) => Some(match act {
@@ -242,6 +244,7 @@ fn named(command: &Statement) -> Vec<NodeId> {
         | Statement::Lesson(_)
         | Statement::End { .. }
         | Statement::Heal
+        | Statement::Shell(_)
         | Statement::Network(_)
         | Statement::Show(View::Status | View::Log | View::Members) => Vec::new(),
     }

@@ -28,6 +28,7 @@ use crate::{
     messages::{Arrival, Forgery, Traffic},
     part::Part,
     programs::{Figure, Program, Recipe},
+    shell::ShellLine,
 };
 
 /// One command.
@@ -70,7 +71,9 @@ pub enum Statement {
         one_way: bool,
         traffic: Traffic,
     },
-    /// Ends all cuts.
+    /// A fault command or a submit, as it is typed in a shell.
+    Shell(ShellLine),
+    /// Ends all cuts, and the faults of [`Statement::Shell`].
     Heal,
     /// Lets messages from one node to another wait on their way.
     Clog(NodeId, NodeId, Traffic),

@@ -2,7 +2,11 @@
 
 use raftdeck_types::{GroupId, NodeId};
 
-pub(crate) fn node(word: &str) -> Result<NodeId, String> {
+/// Parses the name of a node.
+///
+/// # Errors
+/// It is none of `n1` to `n99`.
+pub fn node(word: &str) -> Result<NodeId, String> {
     let id = word.strip_prefix('n').and_then(|digits| digits.parse().ok()).filter(|id| (1..=99).contains(id));
     id.map(NodeId).ok_or_else(|| format!("expected a node such as n1, got {word:?}"))
 }

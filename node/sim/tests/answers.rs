@@ -118,7 +118,7 @@ fn answer_of_replaced_leader(replace: impl FnOnce(&mut Cluster, NodeId)) -> (Res
 
 fn submit(cluster: &mut Cluster, node: NodeId) {
     let jobs = vec![NewJob { handler: "echo".into(), ..NewJob::default() }];
-    cluster.request(node, Op::Submit(Submit { jobs })).unwrap();
+    cluster.request(node, Op::Submit(Submit::of(jobs))).unwrap();
 }
 
 #[test]

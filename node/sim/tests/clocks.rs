@@ -40,7 +40,7 @@ impl Busy {
         };
         let register = Register { worker: "w".into(), handlers: claim.handlers.clone(), ..Register::default() };
         let (short, long) = (Op::Claim(claim.clone()), Op::Claim(Claim { lease_ms: 60_000, ..claim }));
-        for op in [Op::OpenSession, Op::Submit(Submit { jobs }), short, long, Op::Register(register)] {
+        for op in [Op::OPEN_SESSION, Op::Submit(Submit::of(jobs)), short, long, Op::Register(register)] {
             cluster.request(leader, op).unwrap();
             cluster.run_for(5_000).unwrap();
         }
@@ -71,9 +71,7 @@ impl Busy {
     fn check(mut self) {
         self.cluster.run_for(self.began_us + LASTS_MS * 1000 - 100_000 - self.cluster.now_us()).unwrap();
         let call = SessionCall { session: self.session, seq: 1 };
-        self.cluster
-            .call(self.cluster.leader().unwrap(), Op::Submit(Submit { jobs: vec![delayed()] }), Some(call))
-            .unwrap();
+        self.cluster.call(self.cluster.leader().unwrap(), Op::Submit(Submit::of(vec![delayed()])), Some(call)).unwrap();
         self.cluster.run_for(50_000).unwrap();
         assert_eq!(self.lasts(), [true; 3]);
         assert_eq!(self.state(DELAYED), JobState::Available, "a delay follows the clocks");

@@ -295,7 +295,13 @@ fn flip_bits(flips: u32) {
             Ok(open) => {
                 let (hard, entries) = &script.logs[script.calls.len()];
                 let when = format!("bit {bit} of byte {byte} of {name}");
-                assert_eq!((*hard, entries), (open.found.hard, &open.found.entries), "{when}");
+                // The log may begin behind a corrupt entry that the state has.
+                let start = open.found.start.index.0;
+                if start > 0 {
+                    detected += 1;
+                }
+                assert!(start <= open.machine.applied(), "{when}");
+                assert_eq!((*hard, &entries[start as usize..]), (open.found.hard, &open.found.entries[..]), "{when}");
                 assert_eq!(script.hashes.get(&open.machine.applied()), Some(&open.machine.state_hash()), "{when}");
             }
         }
@@ -419,7 +425,7 @@ fn a_node_starts_from_the_files_on_its_drive() {
     // These entries are in the log, and not in the state database yet.
     let leader = cluster.leader().unwrap();
     let jobs = vec![NewJob { handler: "echo".into(), ..NewJob::default() }];
-    cluster.request(leader, Op::Submit(Submit { jobs })).unwrap();
+    cluster.request(leader, Op::Submit(Submit::of(jobs))).unwrap();
     cluster.run_for(20_000).unwrap();
     let drive = cluster.damage(node, false).unwrap();
     let intact = drive.save();

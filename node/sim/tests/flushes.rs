@@ -36,7 +36,7 @@ fn write(seq: u64, index: u64, term: u64) -> Write {
     let hard = HardState { term: Term(term), ..HardState::default() };
     let kind = EntryKind::Command(vec![7; 200].into());
     let entry = Entry { index: Index(index), term: Term(term), kind };
-    Write { seq: WriteSeq(seq), hard, start: None, from: Index(index), entries: vec![entry] }
+    Write { seq: WriteSeq(seq), hard, start: None, from: Index(index), entries: vec![entry], archived: 0 }
 }
 
 fn open(drive: &Drive, cluster_id: &str, node: NodeId) -> Opened {
@@ -85,7 +85,7 @@ fn flushes(drive: &Drive, when: &str) -> usize {
 
 fn submit() -> Op {
     let job = NewJob { handler: "echo".into(), payload: vec![7; 200].into(), ..NewJob::default() };
-    Op::Submit(Submit { jobs: vec![job] })
+    Op::Submit(Submit::of(vec![job]))
 }
 
 /// The nodes that would still have an entry after a power failure of all nodes at this moment.

@@ -48,7 +48,7 @@ fn a_replica_applies_about_one_piece_in_a_call() {
     for request in 0..requests {
         let put = |key| Action::Put(Put { key: format!("{request}/{key}").into(), ..Put::default() });
         let op = Op::Do(Action::Txn(Txn { success: (0..125).map(put).collect(), ..Txn::default() }));
-        written = replica.handle(0, [Input::Request(Ticket(request), op.into(), None)]).write;
+        written = replica.handle(0, [Input::Request(Ticket(request), raftdeck_machine::Call::of(op))]).write;
     }
     let mut replies = vec![replica.handle(0, written.map(|write| Input::Persisted(write.seq))).replies.len()];
     while replica.has_unapplied() {

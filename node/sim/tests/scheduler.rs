@@ -38,11 +38,13 @@ impl Host {
     fn with_retention(uncommitted_bytes_max: usize, retention: Retention) -> Host {
         let (node, group, drive) = (NodeId(1), GroupId::FIRST, Drive::new(1));
         let settings = Settings {
+            snapshot_gate: Default::default(),
             group,
             has_other_groups: false,
             raft: Config { uncommitted_bytes_max, ..Config::new(node, StorageId(1), Membership::of([node]), 1) },
             tick_ms: 10,
             retention,
+            config: None,
             guard: Guard::new([], &Default::default()),
             budget: Budget::new(1 << 30, &ClusterFile::default()),
             pacing: Pacing::DEFAULT,
@@ -76,7 +78,7 @@ impl Host {
                 Task::Log(LogTask::Append(writes)) => {
                     self.scheduler.finished(self.now_ms, Done::Log(LogDone::Appended(writes.last().unwrap().seq)));
                 }
-                Task::Log(LogTask::Delete) => panic!("the replica is deleted"),
+                Task::Log(other) => panic!("a single node does not {other:?}"),
                 Task::State(task) => self.state_task = Some(task),
                 Task::File(task) => self.file_task = Some(task),
             }
@@ -118,7 +120,7 @@ impl Host {
     fn submit(&mut self, bytes: usize) -> Ticket {
         let payload = Vec::from_iter((0..bytes / 8).flat_map(|at| raftdeck_machine::digest(&at).to_le_bytes())).into();
         let jobs = vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }];
-        self.ask(Proposal::of(Op::Submit(Submit { jobs })).into())
+        self.ask(Proposal::of(Op::Submit(Submit::of(jobs))).into())
     }
 
     fn last_entry(&self) -> u64 {
@@ -142,7 +144,7 @@ fn backpressure_holds_only_new_data_up_to_half_of_the_room_in_the_log_and_drops_
     let before = host.last_entry();
     let held = [(); 3].map(|()| host.submit(1_000));
     assert_eq!(host.last_entry(), before);
-    host.ask(Proposal::of(Op::OpenSession).into());
+    host.ask(Proposal::of(Op::OPEN_SESSION).into());
     host.submit(1_000);
     assert_eq!(host.last_entry(), before + 2);
     assert_eq!(host.scheduler.replica().machine().applied(), before, "the next write has reached its bound");
@@ -162,6 +164,17 @@ fn the_database_is_thawed_when_the_caller_of_a_backup_has_left() {
     assert!(matches!(host.responses.remove(&ticket), Some(Ok(Answer::Backup(_)))));
     host.run();
     assert!(matches!(host.state_task, Some(StateTask::Thaw)));
+}
+
+#[test]
+fn a_backup_is_refused_if_the_disk_hangs_after_it_has_begun() {
+    let mut host = Host::new(1 << 20);
+    let (ticket, sealed) = host.begin_backup();
+    host.now_ms += 30_000;
+    host.run();
+    assert!(matches!(host.responses.remove(&ticket), Some(Err(Refused::AskAgain(_)))));
+    host.finished(sealed);
+    assert!(!host.responses.contains_key(&ticket));
 }
 
 #[test]

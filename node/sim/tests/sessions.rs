@@ -58,7 +58,7 @@ impl Bench {
         let (call, op) = match (op, before) {
             (_, Some((call, op))) if self.rng.random_bool(0.1) => (Some(*call), op.clone()),
             (Some(op), _) => (*call, op.clone()),
-            (None, _) => (None, Op::OpenSession),
+            (None, _) => (None, Op::OPEN_SESSION),
         };
         let ticket = self.cluster.call(node, op, call).unwrap();
         self.asked.insert(ticket, (client, call));
@@ -68,7 +68,7 @@ impl Bench {
         // More claims than submits, so that a repeated claim usually finds no further job.
         let op = if self.rng.random_bool(0.4) {
             let name = format!("{}-{}", call.session, call.seq);
-            Op::Submit(Submit { jobs: vec![NewJob { handler: "h".into(), payload: name.into(), ..NewJob::default() }] })
+            Op::Submit(Submit::of(vec![NewJob { handler: "h".into(), payload: name.into(), ..NewJob::default() }]))
         } else {
             let (worker, handlers) = (format!("w{client}"), vec!["h".into()]);
             Op::Claim(Claim {
@@ -217,7 +217,7 @@ fn claim(handlers: &[&str]) -> Op {
 }
 
 fn submit() -> Op {
-    Op::Submit(Submit { jobs: vec![NewJob { handler: "h".into(), ..NewJob::default() }] })
+    Op::Submit(Submit::of(vec![NewJob { handler: "h".into(), ..NewJob::default() }]))
 }
 
 /// The answer to a request, which must be the only one in this time.
@@ -251,7 +251,7 @@ fn a_repeated_claim_waits_for_the_one_in_the_log_of_a_new_leader() {
     let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
     cluster.time_out(n1).unwrap();
     cluster.run_for(20_000).unwrap();
-    let ticket = cluster.request(n1, Op::OpenSession).unwrap();
+    let ticket = cluster.request(n1, Op::OPEN_SESSION).unwrap();
     let Reply::SessionOpened { session } = answer(&mut cluster, ticket, 20_000).reply else { panic!("no session") };
     let call = Some(SessionCall { session, seq: 1 });
     cluster.request(n1, submit()).unwrap();

@@ -16,7 +16,7 @@ fn with_lagging_follower(corrupt_snapshots: f64, seed: u64) -> (Cluster, NodeId)
     cluster.crash(FOLLOWER);
     for _ in 0..40 {
         let jobs = (0..8).map(|_| NewJob { handler: "h".into(), payload: vec![7; 200].into(), ..NewJob::default() });
-        cluster.request(leader, Op::Submit(Submit { jobs: jobs.collect() })).unwrap();
+        cluster.request(leader, Op::Submit(Submit::of(jobs.collect()))).unwrap();
     }
     cluster.run_for(500_000).unwrap();
     cluster.steer(leader, Steer::Compact).unwrap();
@@ -80,12 +80,12 @@ fn a_follower_without_room_for_two_states_gives_up_the_old_one() {
     // The state must be much larger than an empty database.
     for _ in 0..40 {
         let job = NewJob { handler: "h".into(), payload: vec![7; 50_000].into(), ..NewJob::default() };
-        cluster.request(leader, Op::Submit(Submit { jobs: vec![job] })).unwrap();
+        cluster.request(leader, Op::Submit(Submit::of(vec![job]))).unwrap();
     }
     cluster.run_for(3_000_000).unwrap();
     settle(&mut cluster, leader);
     cluster.crash(FOLLOWER);
-    cluster.request(leader, Op::OpenSession).unwrap();
+    cluster.request(leader, Op::OPEN_SESSION).unwrap();
     cluster.run_for(500_000).unwrap();
     cluster.steer(leader, Steer::Compact).unwrap();
     cluster.start(FOLLOWER).unwrap();
@@ -110,4 +110,24 @@ fn a_follower_whose_disk_hangs_is_reported_and_catches_up_afterwards() {
     settle(&mut cluster, leader);
     cluster.run_for(10_000).unwrap();
     assert_eq!(stuck(&cluster), None);
+}
+
+#[test]
+fn a_corrupt_follower_keeps_its_state_while_it_has_the_only_good_copy_of_a_job() {
+    // The leader would find its own corruption only in its next pass, ten seconds later.
+    let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+    cluster.time_out(NodeId(1)).unwrap();
+    cluster.run_for(50_000).unwrap();
+    let job = NewJob { handler: "h".into(), payload: vec![7; 600].into(), ..NewJob::default() };
+    cluster.request(NodeId(1), Op::Submit(Submit::of(vec![job]))).unwrap();
+    cluster.run_for(2_000_000).unwrap();
+    cluster.steer(FOLLOWER, Steer::Compact).unwrap();
+    cluster.run_for(100_000).unwrap();
+    let job = *cluster.acknowledged().first().unwrap();
+    assert!(cluster.flip_job(NodeId(1), job) && cluster.flip_job(NodeId(2), job));
+    cluster.break_finished_jobs(FOLLOWER);
+    cluster.start(FOLLOWER).unwrap();
+    cluster.run_for(25_000_000).unwrap();
+    assert!(cluster.scheduler(NodeId(1)).unwrap().health().repaired_records > 0);
+    settle(&mut cluster, NodeId(1));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_jobs::Op;
+use raftdeck_jobs::Logged;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::Change;
 use raftdeck_sim::{ANY_GROUPS, Cluster, Options, Steer, SwarmOptions, run_seed};
@@ -27,6 +27,23 @@ fn seeds_have_lasting_faults_and_callers_that_leave() {
     assert_eq!(outcome.violation, None, "raftdeck sim --nodes 3 --seed 12 --seconds 10");
     assert!(outcome.counts.faults.keys().any(|fault| fault.starts_with("lasting-")), "{:?}", outcome.counts);
     assert!(outcome.counts.reached["caller-left"] > 0, "{:?}", outcome.counts);
+}
+
+#[test]
+fn seeds_make_requests_that_span_groups() {
+    let options = SwarmOptions { seconds: 1, nodes: Some(3), groups: 3, only: None, transcript: false };
+    let outcome = run_seed(1, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --nodes 3 --seed 1 --seconds 1");
+    for what in [
+        "claim-over-groups",
+        "schedule-name-won",
+        "revocation-through-stale-node",
+        "bulk-action-over-groups",
+        "retry-with-dependents",
+        "differing-files",
+    ] {
+        assert!(outcome.counts.reached.contains_key(what), "no {what} in {:?}", outcome.counts);
+    }
 }
 
 #[test]
@@ -63,7 +80,7 @@ fn the_same_seed_gives_the_same_run() {
 
 /// The names of all operations on jobs. Serde lists them when it meets an unknown one.
 fn operations_on_jobs() -> BTreeSet<String> {
-    let error: Error = Op::deserialize("?".into_deserializer()).unwrap_err();
+    let error: Error = Logged::deserialize("?".into_deserializer()).unwrap_err();
     let names = BTreeSet::from_iter(error.to_string().split('`').skip(3).step_by(2).map(String::from));
     assert!(names.contains("Submit") && names.contains("Delivered"), "{error}");
     names

@@ -33,7 +33,7 @@ fn claim(max_jobs: u32) -> Op {
 
 fn submit(cluster: &mut Cluster, leader: NodeId, jobs: usize) {
     let job = NewJob { handler: "echo".into(), ..NewJob::default() };
-    cluster.request(leader, Op::Submit(Submit { jobs: vec![job; jobs] })).unwrap();
+    cluster.request(leader, Op::Submit(Submit::of(vec![job; jobs]))).unwrap();
 }
 
 /// The claims that were answered since the last call, each with its number of jobs.
@@ -99,14 +99,14 @@ fn a_claim_that_got_no_job_keeps_its_place() {
     let (mut cluster, leader) = cluster();
     let keyed = |key: &str| NewJob { idempotency_key: Some(key.into()), handler: "echo".into(), ..NewJob::default() };
     let jobs: Vec<NewJob> = ["a", "b", "c"].map(keyed).into();
-    cluster.request(leader, Op::Submit(Submit { jobs: jobs.clone() })).unwrap();
+    cluster.request(leader, Op::Submit(Submit::of(jobs.clone()))).unwrap();
     cluster.wait(leader, claim(3), None, LONG).unwrap();
     cluster.run_for(100_000).unwrap();
     let waiting = [(); 3].map(|()| cluster.wait(leader, claim(1), None, LONG).unwrap());
     cluster.run_for(100_000).unwrap();
     cluster.take_events();
     let before = cluster.replica(leader).unwrap().raft().log().bytes();
-    cluster.request(leader, Op::Submit(Submit { jobs })).unwrap();
+    cluster.request(leader, Op::Submit(Submit::of(jobs))).unwrap();
     cluster.run_for(100_000).unwrap();
     assert!(cluster.replica(leader).unwrap().raft().log().bytes() > before, "the claims followed the submit");
     assert_eq!(claimed(&mut cluster), []);
@@ -144,7 +144,7 @@ fn claims_with_many_long_names_are_split_into_several_entries() {
 #[test]
 fn a_repeated_claim_replaces_the_first() {
     let (mut cluster, leader) = cluster();
-    cluster.request(leader, Op::OpenSession).unwrap();
+    cluster.request(leader, Op::OPEN_SESSION).unwrap();
     cluster.run_for(100_000).unwrap();
     let session = cluster.take_events().into_iter().find_map(|(_, event)| match event {
         ClusterEvent::Answered(_, Some(Ok(applied))) => match applied.reply {
@@ -223,7 +223,7 @@ fn a_claim_overtaken_by_a_pause_keeps_waiting() {
 fn a_waiting_claim_gets_a_retried_job() {
     let (mut cluster, leader) = cluster();
     let job = NewJob { handler: "echo".into(), delay_ms: 3_600_000, ..NewJob::default() };
-    let made = cluster.request(leader, Op::Submit(Submit { jobs: vec![job] })).unwrap();
+    let made = cluster.request(leader, Op::Submit(Submit::of(vec![job]))).unwrap();
     let ticket = cluster.wait(leader, claim(1), None, LONG).unwrap();
     cluster.run_for(100_000).unwrap();
     let id = cluster.take_events().into_iter().find_map(|(_, event)| match event {
@@ -233,7 +233,7 @@ fn a_waiting_claim_gets_a_retried_job() {
         },
         _ => None,
     });
-    cluster.request(leader, Op::Retry(Retry { job: id.unwrap() })).unwrap();
+    cluster.request(leader, Op::Retry(Retry::of(id.unwrap()))).unwrap();
     cluster.run_for(100_000).unwrap();
     assert_eq!(claimed(&mut cluster), [(ticket, Ok(1))]);
 }
@@ -243,7 +243,7 @@ fn a_waiting_claim_gets_a_retried_job() {
 fn a_job_wakes_one_claim_however_many_other_jobs_there_are() {
     let (mut cluster, leader) = cluster();
     let other = NewJob { handler: "other".into(), ..NewJob::default() };
-    cluster.request(leader, Op::Submit(Submit { jobs: vec![other; 100] })).unwrap();
+    cluster.request(leader, Op::Submit(Submit::of(vec![other; 100]))).unwrap();
     for _ in 0..100 {
         cluster.wait(leader, claim(1), None, LONG).unwrap();
     }

@@ -3,15 +3,17 @@
 //! The replicated users have the last word: they override the role in a certificate, and can disable it. A stream is
 //! checked again with each message, and ends when its user has changed or its token is no longer valid.
 
+mod forwarded;
+
 use std::{
     net::SocketAddr,
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
-use raftdeck_access::{Grant, User};
-use raftdeck_host::clock::wall_ms;
-use raftdeck_shared::wire::Origin;
+use raftdeck_access::{Denial, Proof};
+use raftdeck_host::{address_book::AddressBook, clock::wall_ms};
+use tokio::sync::watch;
 use tonic::{Request, Status, codegen::http};
 
 use super::{
@@ -33,14 +35,17 @@ pub(super) struct Checks {
     /// Group 1, which has the users.
     handle: Handle,
     groups: usize,
+    book: Arc<AddressBook>,
+    /// Whether this node was removed, so that its users never change again.
+    is_removed: watch::Sender<bool>,
     quotas: Quotas,
     pub(super) refusals: Refusals,
 }
 
 impl Checks {
-    pub(super) fn new(handles: &[Handle]) -> Checks {
+    pub(super) fn new(handles: &[Handle], book: Arc<AddressBook>, is_removed: watch::Sender<bool>) -> Checks {
         let (handle, groups) = (handles[0].clone(), handles.len());
-        Checks { handle, groups, quotas: Quotas::default(), refusals: Refusals::default() }
+        Checks { handle, groups, book, is_removed, quotas: Quotas::default(), refusals: Refusals::default() }
     }
 }
 
@@ -55,7 +60,12 @@ pub(crate) struct Caller {
     pub(crate) is_at_etcd_port: bool,
     /// `None` without TLS.
     checks: Option<Arc<Checks>>,
-    proof: Proof,
+    /// `None` unless it is a client.
+    proof: Option<Proof>,
+    /// The entry of group 1 as of which it was authenticated.
+    users_index: u64,
+    /// The node that has passed its request on went by rights that it no longer has.
+    is_outdated: bool,
     /// When its access token expires, if it has one.
     expires_ms: Option<u64>,
     /// `None` if another node has the connection of this caller.
@@ -69,27 +79,6 @@ pub(crate) struct Caller {
 impl std::fmt::Debug for Caller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Caller").field("principal", &self.principal).finish_non_exhaustive()
-    }
-}
-
-/// Where the role of a caller comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Proof {
-    /// From its connection alone: there is no user with its name.
-    Connection,
-    /// From the user that its certificate names.
-    Certificate,
-    /// From the user that has a token with this hash.
-    Token([u8; 32]),
-}
-
-impl Proof {
-    fn is_valid_for(self, user: &User) -> bool {
-        match self {
-            Proof::Connection => false,
-            Proof::Certificate => !user.is_disabled,
-            Proof::Token(hash) => user.tokens.iter().any(|token| token.hash == hash && token.expires_ms > wall_ms()),
-        }
     }
 }
 
@@ -109,7 +98,9 @@ impl Caller {
             login_token: None,
             is_at_etcd_port: false,
             checks,
-            proof: Proof::Connection,
+            proof: None,
+            users_index: 0,
+            is_outdated: false,
             expires_ms: None,
             waiting: None,
             quota: None,
@@ -125,39 +116,6 @@ impl Caller {
     /// A caller that may do nothing.
     pub(crate) fn nobody() -> Caller {
         Caller::new(Principal::Unknown, None, None)
-    }
-
-    /// Describes this caller to the node that gets its request from this one.
-    pub(crate) fn origin(&self) -> Origin {
-        let address = self.address.map(|address| address.to_string()).unwrap_or_default();
-        let Principal::Client { name, grant } = &self.principal else {
-            return Origin { address, ..Origin::default() };
-        };
-        Origin {
-            address,
-            user: name.to_string(),
-            role: grant.main_role().to_string(),
-            roles: grant.roles.iter().filter(|_| grant.roles.len() > 1).map(ToString::to_string).collect(),
-            key_prefixes: grant.key_prefixes.iter().cloned().collect(),
-            queues: grant.queues.iter().map(ToString::to_string).collect(),
-        }
-    }
-
-    /// Returns the caller whose request this node has passed on. That node checks its credentials and its quota.
-    pub(crate) fn on_behalf_of(self, origin: Option<Origin>) -> Result<Caller, Status> {
-        let Some(origin) = origin else { return Ok(self) };
-        let principal = if origin.user.is_empty() {
-            self.principal
-        } else {
-            let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
-            let grant = Grant {
-                roles: roles.collect::<Result<_, _>>()?,
-                queues: origin.queues.into_iter().map(Into::into).collect(),
-                key_prefixes: origin.key_prefixes.into_iter().collect(),
-            };
-            Principal::Client { name: origin.user.into(), grant: grant.into() }
-        };
-        Ok(Caller::new(principal, origin.address.parse().ok(), None))
     }
 
     /// Counts the waiting claims of this connection in the room of its port.
@@ -210,7 +168,16 @@ impl Caller {
             return Ok(());
         }
         self.logged(self.principal.check(path))?;
-        if let Some(checks) = self.checks.as_ref().filter(|_| self.principal.user().is_some())
+        let Some(checks) = &self.checks else { return Ok(()) };
+        if let Principal::Node(node) = self.principal
+            && permissions::needs_membership(path)
+        {
+            forwarded::check_member(node, &checks.book)?;
+        }
+        if self.principal.user().is_some() && *checks.is_removed.borrow() && permissions::needs_users(path, 1) {
+            return Err(Status::failed_precondition("this node was removed, and cannot check users; ask another one"));
+        }
+        if self.principal.user().is_some()
             && checks.handle.replica_state().borrow().applied == 0
             && permissions::needs_users(path, checks.groups)
         {
@@ -227,12 +194,9 @@ impl Caller {
             return Ok(());
         };
         let users = checks.handle.users();
-        let is_unchanged = match (users.get(name), &self.principal) {
-            (Some(user), Principal::Client { grant, .. }) => {
-                self.proof.is_valid_for(user) && users.has_grant(name, grant)
-            }
-            (Some(user), _) => !user.is_disabled,
-            (None, _) => self.proof == Proof::Connection,
+        let is_unchanged = match (self.proof, &self.principal) {
+            (Some(proof), Principal::Client { grant, .. }) => users.confirms(name, proof, grant, wall_ms()),
+            _ => !users.is_disabled(name),
         };
         if is_unchanged {
             Ok(())
@@ -273,6 +237,18 @@ impl Caller {
         std::future::pending().await
     }
 
+    /// Runs a request that may wait, and drops it when the rights of this caller change.
+    pub(crate) async fn while_unchanged<T>(
+        &self,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        tokio::select! {
+            biased;
+            status = self.changed() => Err(status),
+            outcome = request => outcome,
+        }
+    }
+
     /// Takes from the quota of the user; `None` for a caller without one.
     pub(crate) fn take(&self, resource: Resource, amount: usize) -> Result<Option<Permit>, Status> {
         self.logged(self.quota.as_ref().map(|quota| quota.take(resource, amount)).transpose())
@@ -299,7 +275,7 @@ impl Caller {
         let mut caller = Caller { login_token: token::of_login(headers).map(Into::into), ..self.clone() };
         let Some(checks) = &self.checks else { return Ok(caller) };
         let (name, proof) = match (&self.principal, headers.get(http::header::AUTHORIZATION)) {
-            (Principal::Client { name, .. }, _) => (&**name, Proof::Certificate),
+            (Principal::Client { name, grant }, _) => (&**name, Proof::Certificate(grant.main_role())),
             (Principal::Unknown, Some(header)) if !(self.is_at_etcd_port && caller.login_token.is_some()) => {
                 let token = header.to_str().ok().and_then(token::parse);
                 let (name, hash) =
@@ -307,30 +283,34 @@ impl Caller {
                 (name, Proof::Token(hash))
             }
             // A certificate of another authority gets no role from a user with its name, but is locked out with it.
-            (Principal::OfEtcd { name, .. }, _) if self.check_unchanged().is_err() => return Err(disabled(name)),
+            (Principal::OfEtcd { name, .. }, _) if self.check_unchanged().is_err() => {
+                return Err(denied(name, Denial::Disabled));
+            }
             _ => return Ok(caller),
         };
+        let state = *checks.handle.replica_state().borrow();
         let users = checks.handle.users();
-        match (users.get(name).zip(users.grant(name)), proof) {
-            (Some((user, grant)), _) if proof.is_valid_for(user) => {
-                let token = user.tokens.iter().find(|token| proof == Proof::Token(token.hash));
-                caller.principal = Principal::Client { name: name.into(), grant: grant.into() };
-                caller.expires_ms = token.map(|token| token.expires_ms);
-                caller.proof = proof;
-            }
-            (None, Proof::Certificate) => {}
-            (Some(_), Proof::Certificate) => return Err(disabled(name)),
+        let grant = users.authenticate(name, proof, wall_ms()).map_err(|denial| match denial {
             // The token may be newer than the state of this node. The code makes the client ask another one.
-            _ if !checks.handle.replica_state().borrow().in_touch => {
-                return Err(Status::failed_precondition("this node does not know the token, and has no leader"));
+            Denial::InvalidToken if !state.in_touch => {
+                Status::failed_precondition("this node does not know the token, and has no leader")
             }
-            _ => return Err(Status::unauthenticated("the token is unknown, revoked or expired")),
-        }
+            denial => denied(name, denial),
+        })?;
+        let mut tokens = users.get(name).into_iter().flat_map(|user| &user.tokens);
+        caller.expires_ms = tokens.find(|token| proof == Proof::Token(token.hash)).map(|token| token.expires_ms);
+        caller.principal = Principal::Client { name: name.into(), grant: grant.into() };
+        caller.proof = Some(proof);
+        caller.users_index = state.applied;
         caller.quota = caller.principal.user().map(|user| checks.quotas.of(user));
         Ok(caller)
     }
 }
 
-fn disabled(user: &str) -> Status {
-    Status::unauthenticated(format!("user {user} is disabled"))
+fn denied(user: &str, denial: Denial) -> Status {
+    match denial {
+        Denial::Disabled => Status::unauthenticated(format!("user {user} is disabled")),
+        Denial::InvalidToken => Status::unauthenticated("the token is unknown, revoked or expired"),
+        Denial::Behind => Status::failed_precondition(format!("the leader lacks the last change of user {user}")),
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_host::telemetry::refusals::RecentRefusals;
+use raftdeck_host::{address_book::AddressBook, telemetry::refusals::RecentRefusals};
 use tokio::{io, net::TcpStream, sync::watch};
 
 use super::{
@@ -29,13 +29,18 @@ pub(crate) struct Gate {
 
 impl Gate {
     /// The gate of the api listener.
-    pub(crate) fn for_clients(tls: Option<Arc<Tls>>, handles: &[Handle]) -> Gate {
-        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handles)))), ..Gate::default() }
+    pub(crate) fn for_clients(
+        tls: Option<Arc<Tls>>,
+        handles: &[Handle],
+        book: Arc<AddressBook>,
+        is_removed: watch::Sender<bool>,
+    ) -> Gate {
+        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handles, book, is_removed)))), ..Gate::default() }
     }
 
     /// The gate of the peer listener.
-    pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle]) -> Gate {
-        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles) }
+    pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle], book: Arc<AddressBook>) -> Gate {
+        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles, book, watch::Sender::default()) }
     }
 
     /// The gate of the port for clients of etcd. Users have the same quotas at both.

@@ -166,6 +166,21 @@ pub(super) fn needs_users(path: &str, groups: usize) -> bool {
     !is_harmless && callers(path) != Some(Callers::All)
 }
 
+/// Returns whether the certificate of a node permits a call only while that node is a member.
+pub(super) fn needs_membership(path: &str) -> bool {
+    match path.rsplit_once('/') {
+        // A node joins through Raft, and asks whether it was removed.
+        Some(("/raftdeck.v1.Peer", _) | ("/raftdeck.v1.Admin", "Status" | "Members")) => false,
+        // It finishes the jobs that it runs, which would otherwise run twice.
+        Some(("/raftdeck.v1.Jobs", "Calls" | "OpenSession" | "Heartbeat" | "Report" | "Ack" | "Fail" | "Release")) => {
+            false
+        }
+        // `Caller::on_behalf_of` checks these.
+        Some(("/raftdeck.v1.Groups", "Forward" | "ForwardCalls") | ("/raftdeck.v1.Jobs", "Keys")) => false,
+        _ => callers(path) != Some(Callers::All),
+    }
+}
+
 impl fmt::Display for Callers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -128,7 +128,7 @@ impl Principal {
         let prefixes =
             Vec::from_iter(self.grant().into_iter().flat_map(|grant| &grant.key_prefixes).map(String::as_str));
         if prefixes.is_empty() {
-            return self.beyond_queues(&format!("{what} without a key prefix (`user set --key-prefix`)"));
+            return self.beyond_queues(&format!("{what} without a key prefix (`user set --merge --key-prefix`)"));
         }
         Status::permission_denied(format!(
             "{self} may not {what}: the user is limited to the keys under {}",

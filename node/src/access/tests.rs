@@ -75,7 +75,7 @@ fn nodes_work_and_do_not_administer() {
 fn a_node_with_several_groups_serves_no_jobs_before_it_has_the_users() {
     let client = Principal::Client { name: "a".into(), grant: Grant::of(Role::Worker).into() };
     for (groups, may) in [(1, true), (2, false)] {
-        let checks = caller::Checks::new(&vec![crate::handle::channel().0; groups]);
+        let checks = checks(&vec![crate::handle::channel().0; groups]);
         let caller = Caller::new(client.clone(), None, Some(checks.into()));
         assert_eq!(caller.check("/raftdeck.v1.Jobs/Claim").is_ok(), may);
     }
@@ -103,7 +103,7 @@ fn an_admin_with_prefixes_has_no_way_to_other_keys() {
 fn a_disabled_name_is_refused_also_in_a_certificate_of_another_authority() {
     let (handle, inbox) = crate::handle::channel();
     let principal = Principal::OfEtcd { name: "app".into(), is_trusted: true };
-    let mut caller = Caller::new(principal, None, Some(caller::Checks::new(&[handle]).into()));
+    let mut caller = Caller::new(principal, None, Some(checks(&[handle]).into()));
     caller.is_at_etcd_port = true;
     let put = || caller.enter(&mut tonic::codegen::http::Request::post("/etcdserverpb.KV/Put").body(()).unwrap());
     let open = put().unwrap();
@@ -111,4 +111,20 @@ fn a_disabled_name_is_refused_also_in_a_certificate_of_another_authority() {
     inbox.users.send_modify(|users| users.apply(&disable, raftdeck_machine::At { index: 1, now_ms: 1 }).unwrap());
     assert_eq!(put().unwrap_err().message(), "user app is disabled");
     assert!(open.caller.check_unchanged().is_err());
+}
+
+fn checks(handles: &[crate::handle::Handle]) -> caller::Checks {
+    let book = raftdeck_host::address_book::AddressBook::of(&Default::default());
+    book.follow(&raftdeck_raft::Membership::of([NodeId(1)]));
+    caller::Checks::new(handles, book.into(), Default::default())
+}
+
+#[test]
+fn a_node_that_is_no_member_finishes_its_jobs_and_claims_none() {
+    let may = |node, call| {
+        let checks = checks(&[crate::handle::channel().0]);
+        let caller = Caller::new(Principal::Node(NodeId(node)), None, Some(checks.into()));
+        caller.check(&format!("/raftdeck.v1.Jobs/{call}")).is_ok()
+    };
+    assert_eq!([may(1, "Claim"), may(2, "Claim"), may(2, "Ack")], [true, false, true]);
 }

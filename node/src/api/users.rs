@@ -1,15 +1,18 @@
 //! The access service: lists and changes users and their tokens.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use raftdeck_access::{Change, Grant, Op, Refusal, Role, Token, User};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
+use raftdeck_raft::NodeId;
 use raftdeck_replica::group;
 use raftdeck_shared::{
     cluster::check_name,
     wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
 };
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::call;
@@ -24,6 +27,10 @@ const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
 /// Maximum of the key prefixes of a user, and of their lengths. Each of its operations on keys has them in the log.
 const KEY_PREFIXES_MAX: usize = 16;
 const KEY_PREFIX_BYTES_MAX: usize = 256;
+
+/// How long a change waits for the other members, and how often it asks them. A client waits two seconds for a node.
+const SPREAD_TIMEOUT: Duration = Duration::from_secs(1);
+const SPREAD_POLL: Duration = Duration::from_millis(40);
 
 /// Has the context of group 1, where the users are.
 #[derive(Debug)]
@@ -56,8 +63,29 @@ impl Access for AccessService {
         let op = group::Op::Users(Box::new(Op { user: request.name.as_str().into(), change }));
         let index =
             call::propose(&self.0, &caller, (op, operator_request::Request::ChangeUser(request)), index_of).await?;
-        Ok(Response::new(wire::ChangeUserReply { index, ..reply }))
+        let unconfirmed_nodes = until_known(&self.0, index).await;
+        Ok(Response::new(wire::ChangeUserReply { index, unconfirmed_nodes, ..reply }))
     }
+}
+
+/// Waits until the other members have applied an entry, because any of them may lead a group. Returns the names of those that have not.
+async fn until_known(context: &NodeContext, index: u64) -> Vec<String> {
+    let has_applied = async |node: NodeId| loop {
+        match context.status_of(node).await {
+            Some(status) if status.applied < index => sleep(SPREAD_POLL).await,
+            status => return status.is_some(),
+        }
+    };
+    let mut others = context.book.members();
+    others.retain(|member| member.node != context.node.0);
+    let waits = others.iter().map(|member| timeout(SPREAD_TIMEOUT, has_applied(NodeId(member.node))));
+    let outcomes = join_all(Vec::from_iter(waits)).await;
+    others
+        .into_iter()
+        .zip(outcomes)
+        .filter(|(_, outcome)| *outcome != Ok(true))
+        .map(|(member, _)| member.name)
+        .collect()
 }
 
 /// Returns the log index of a change, or why it was refused.

@@ -21,7 +21,10 @@ use std::{
 };
 
 use prost::Message as _;
-use raftdeck_shared::wire::{Downtime, JournalPage, JournalRecord, JournalRequest};
+use raftdeck_shared::wire::{
+    Downtime, JournalPage, JournalRecord, JournalRequest, fault_spec::Fault, observation::What,
+};
+use tokio::sync::watch;
 use tracing::warn;
 
 use self::{file::JournalFile, records::Records};
@@ -40,13 +43,19 @@ pub struct Journal {
     started_ms: u64,
     records: Mutex<Records>,
     wake_writer: SyncSender<()>,
+    is_loaded: watch::Sender<bool>,
 }
 
 impl Journal {
     /// Continues the journal of a data directory. The earlier records appear when they have been read.
     pub(crate) fn open(folder: PathBuf, started_ms: u64) -> Arc<Journal> {
         let (wake_writer, woken) = sync_channel(1);
-        let journal = Arc::new(Journal { started_ms, records: Mutex::default(), wake_writer });
+        let journal = Arc::new(Journal {
+            started_ms,
+            records: Mutex::default(),
+            wake_writer,
+            is_loaded: watch::Sender::default(),
+        });
         let weak = Arc::downgrade(&journal);
         let writer = move || persist(&weak, JournalFile::new(folder), &woken);
         if let Err(error) = thread::Builder::new().name("journal".into()).spawn(writer) {
@@ -75,20 +84,43 @@ impl Journal {
     fn restore(&self, stored: impl Iterator<Item = JournalRecord>) {
         let mut earlier = Records::default();
         let mut last_ms = None;
+        let mut crashed = true;
         // A record from the future was made with a wrong clock, and would outlast all others.
         for record in stored.filter(|record| record.at_ms <= self.started_ms) {
             last_ms = last_ms.max(Some(record.at_ms));
+            match record.observation.as_ref().and_then(|observation| observation.what.as_ref()) {
+                Some(What::NodeStarted(_)) => crashed = true,
+                Some(what) if is_requested_end(what) => crashed = false,
+                _ => {}
+            }
             earlier.add(&record);
         }
         self.records().prepend(earlier);
         if let Some(since_ms) = last_ms {
-            let downtime = Downtime { since_ms, until_ms: self.started_ms };
+            let downtime = Downtime { since_ms, until_ms: self.started_ms, crashed };
             self.add(&JournalRecord { at_ms: self.started_ms, downtime: Some(downtime), ..Default::default() });
         }
+        self.is_loaded.send_replace(true);
+    }
+
+    /// Returns all records but the figures, once those of earlier runs are among them. If the disk fails, that never happens.
+    pub(crate) async fn past(&self) -> Vec<JournalRecord> {
+        let _ = self.is_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await; // The sender is in `self`.
+        self.records().without_figures().filter_map(|bytes| JournalRecord::decode(bytes).ok()).collect()
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
         self.records.lock().expect("no holder panics")
+    }
+}
+
+fn is_requested_end(what: &What) -> bool {
+    match what {
+        What::NodeStopping(_) => true,
+        What::FaultStarted(started) => {
+            matches!(started.spec.as_ref().and_then(|spec| spec.fault.as_ref()), Some(Fault::Kill(_)))
+        }
+        _ => false,
     }
 }
 

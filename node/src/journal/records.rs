@@ -117,6 +117,11 @@ impl Records {
         }
     }
 
+    pub(super) fn without_figures(&self) -> impl Iterator<Item = &[u8]> {
+        let rings = [Class::Events, Class::Problems].into_iter().map(|class| &self.rings[class as usize]);
+        rings.flat_map(|ring| &ring.records).map(|stored| &stored.encoded[..])
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.rings.iter().map(|ring| ring.bytes).sum()
     }

@@ -23,7 +23,7 @@ fn a_restart_keeps_the_records_and_adds_the_downtime() {
     let journal = Journal::open(folder.path().into(), 90);
     let records = block_for("the load", WITHIN, || wanted(journal.page(0, "").records, |all| all.len() == 2));
     assert_eq!(records[0], event(20));
-    assert_eq!(records[1].downtime, Some(Downtime { since_ms: 20, until_ms: 90 }));
+    assert_eq!(records[1].downtime, Some(Downtime { crashed: true, since_ms: 20, until_ms: 90 }));
 }
 
 #[test]

@@ -183,6 +183,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         address: book.find(node.id).expect("it is in the cluster file"),
         credentials: credentials.clone(),
         answer_within: cluster.timing.stretch(transport::ANSWER_WITHIN),
+        message_delay: Duration::from_millis(cluster.timing.message_delay_ms),
     };
     book.heard(node.id, Some(&me.address)).expect("it is in the cluster file");
     let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));
@@ -195,7 +196,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id,
         started,
         budget,
-        config,
+        config: config.clone(),
         observer: Arc::clone(&observer),
         journal,
         book: Arc::clone(&book),
@@ -207,7 +208,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         problems: Arc::default(),
         led_queues: Arc::default(),
         unavailable_handlers: watch::Sender::default(),
-        reloader: Reloader::new(source, current_file, tls.clone()),
+        reloader: Reloader::new(source, current_file, tls.clone(), Some(config)),
         is_removed: watch::Sender::default(),
         is_stopping: Arc::default(),
         finishes_jobs: Arc::default(),
@@ -255,7 +256,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         tokio::spawn(metrics::serve(listener, metrics.clone()));
     }
     let (stop_api, api_stops) = watch::channel(false);
-    let mut gate = Gate::for_clients(tls.clone(), &handles);
+    let mut gate = Gate::for_clients(tls.clone(), &handles, Arc::clone(&context.book), context.is_removed.clone());
     gate.refusals = Arc::clone(&observer.counts.refusals);
     if let Some(listener) = etcd_listener {
         let gate = gate.for_etcd().closed_while(&context.is_removed);
@@ -360,6 +361,7 @@ fn assemble_groups(
         started,
         budget,
         taken,
+        snapshot_gate: Default::default(),
         config: context.config.clone(),
         book: Arc::clone(&context.book),
         table: context.table.clone(),
@@ -367,7 +369,7 @@ fn assemble_groups(
     });
     let directory: Arc<dyn Files> = Arc::new(directory.clone());
     let stored = groups[0].machine.service().placement.clone();
-    setup.publish_config(stored.config());
+    setup.publish_config(&stored);
     let first_table = match stored.table() {
         _ if joins || count == 1 => None,
         Some(table) => Some(table.clone()), // The nodes of the cluster file may no longer suffice for one.
@@ -390,7 +392,6 @@ fn assemble_groups(
         };
         let found = Restart { hard, start, entries, applied };
         let scheduler = Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.now());
-        state_store.retention = Arc::new(context.config.borrow().retention());
         state_store.cache_bytes = context.budget.cache_bytes();
         let disk = Disk {
             group,

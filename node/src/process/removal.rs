@@ -6,13 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_shared::client::Client;
 use tokio::{sync::watch, time::sleep};
 use tracing::info;
 
-use crate::context::NodeContext;
+use crate::{context::NodeContext, handle::Handle};
 
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,17 +23,24 @@ enum Verdict {
     Removed,
 }
 
-/// Keeps `may_claim` and the context up to date. `may_claim` stays false until the first verdict. Ends with the node.
+/// Keeps `may_claim` and the context up to date. `may_claim` stays false until the first attempt at a verdict has ended. Ends with the node.
 pub(super) async fn follow(context: Arc<NodeContext>, may_claim: watch::Sender<bool>) {
-    let mut state = context.handle.replica_state();
-    while state.has_changed().is_ok() {
-        let in_touch = async { state.wait_for(|state| state.in_touch).await.is_ok() };
+    let mut states = Vec::from_iter(context.handles.iter().map(Handle::replica_state));
+    while states[0].has_changed().is_ok() {
+        // A removed node has no replica of any group.
+        let in_touch =
+            states.iter_mut().map(|state| Box::pin(async { state.wait_for(|state| state.in_touch).await.is_ok() }));
+        let in_touch = select_all(in_touch);
         let verdict = tokio::select! {
             biased;
-            true = in_touch => Some(Verdict::Serves),
+            (true, ..) = in_touch => Some(Verdict::Serves),
             verdict = ask_leader(&context) => verdict,
         };
-        let Some(verdict) = verdict else { continue };
+        let Some(verdict) = verdict else {
+            // Silence proves nothing, and other groups may have a quorum.
+            set(&may_claim, !*context.is_removed.borrow());
+            continue;
+        };
         let is_removed = verdict == Verdict::Removed;
         set(&may_claim, !is_removed);
         // The removal itself is logged as a problem.

@@ -92,6 +92,20 @@ pub(super) fn open(log_file: Option<&Path>) -> bool {
     true
 }
 
+/// Leaves out the fields that a record has for log processors. Only a group other than the first adds to its sentence.
+fn without_fields(mut text: &str) -> String {
+    let mut group = None;
+    while let Some((rest, field)) = text.rsplit_once(' ') {
+        match field.split_once('=') {
+            Some(("group", "0" | "1") | ("term" | "peer", _)) => {}
+            Some(("group", number)) => group = Some(number),
+            _ => break,
+        }
+        text = rest;
+    }
+    group.map_or_else(|| text.to_owned(), |number| format!("{text} (g{number})"))
+}
+
 fn history(log_file: &Path) -> io::Result<String> {
     let (mut file, mut bytes) = (File::open(log_file)?, Vec::new());
     let from = file.metadata()?.len().saturating_sub(HISTORY_BYTES);
@@ -136,7 +150,7 @@ impl Shown {
         let (stamp, rest) = line.split_once(' ').unwrap_or_default();
         let Ok(at) = OffsetDateTime::parse(stamp, &Rfc3339) else { return self.paint("31", &line) + "\n" };
         match rest.trim_start().split_once(' ').unwrap_or_default() {
-            ("INFO", text) => self.event(at, "0", text),
+            ("INFO", text) => self.event(at, "0", &without_fields(text)),
             (level @ "WARN", text) => self.event(at, "33", &format!("{level} {text}")),
             (level @ "ERROR", text) => self.event(at, "1;31", &format!("{level} {text}")),
             (_, text) => self.event(at, "2", text),
@@ -233,4 +247,16 @@ fn describe_state(status: &NodeStatus, name: &dyn Fn(NodeId) -> String) -> (Stri
         state += &format!(" faults {} ", status.faults.len());
     }
     (format!("{own} {star}T{term}"), state, colour)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_ends_with_its_sentence() {
+        assert_eq!(without_fields("n1 votes for n2 in T1 group=1 term=1 peer=2"), "n1 votes for n2 in T1");
+        assert_eq!(without_fields("n1 votes for n2 in T1 group=3 term=1"), "n1 votes for n2 in T1 (g3)");
+        assert_eq!(without_fields("started pid=7"), "started pid=7");
+    }
 }

@@ -79,7 +79,7 @@ impl Worker {
             unavailable: watch::Sender::default(),
         };
         tokio::spawn(log_unavailable(executor.unavailable.subscribe()));
-        let reloader = Reloader::new(source, current, None);
+        let reloader = Reloader::new(source, current, None, None);
         reload_socket::listen(Arc::clone(&reloader));
         tokio::spawn(reloader.follow_signals());
         tokio::spawn(announce_stop(stop.clone(), Duration::from_millis(file.executor.drain_ms)));

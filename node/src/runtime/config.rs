@@ -4,25 +4,20 @@ use std::{sync::Arc, time::Duration};
 
 use raftdeck_replica::config::{ConfigSources, Presence};
 use raftdeck_shared::wire::LinkState;
-use tokio::{sync::watch, time::timeout};
+use tokio::{sync::watch, time::sleep};
 
 use crate::context::NodeContext;
 
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The driver of group 1 adds what the log has, and the transport what the peers report.
+/// The driver of group 1 adds what the log has, a reload the file, and the transport what the peers report.
 pub type SharedConfig = watch::Sender<ConfigSources>;
 
-/// Passes on each reloaded file, and which peers are connected members. Ends with the node.
+/// Passes on which peers are connected members. Ends with the node.
 pub(crate) async fn follow(context: Arc<NodeContext>) {
-    let mut files = context.current_file.subscribe();
-    files.mark_changed();
     let replica_state = context.handle.replica_state();
     while replica_state.has_changed().is_ok() {
-        if timeout(PRESENCE_INTERVAL, files.changed()).await.is_ok() {
-            let file = Arc::clone(&files.borrow_and_update());
-            context.config.send_modify(|config| config.set_file(file));
-        }
+        sleep(PRESENCE_INTERVAL).await;
         let presence_of = |node| match context.links.view(node).0 {
             _ if !context.book.may_be_member(node) => Presence::NoMember,
             LinkState::Down => Presence::Disconnected,

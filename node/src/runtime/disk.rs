@@ -45,13 +45,20 @@ impl Disk {
             if matches!(done, StateDone::Written { changes: Some(_), .. }) {
                 self.latencies.state_write.record([began.elapsed()], None);
             }
+            if matches!(done, StateDone::Written { .. } | StateDone::Installed | StateDone::Ended) {
+                self.free_space.measure();
+            }
             Ok(Done::State(done))
         });
         done.await
     }
 
     async fn on_files(self, task: FileTask) -> Result<Done, StorageError> {
-        let done = tokio::task::spawn_blocking(move || self.of_group().run_file(task).map(Done::File));
+        let done = tokio::task::spawn_blocking(move || {
+            let done = self.of_group().run_file(task);
+            self.free_space.measure();
+            done.map(Done::File)
+        });
         done.await.unwrap_or_else(|ended| match ended.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             Err(ended) => Err(StorageError::Damaged(format!("the storage thread ended: {ended}"))),
@@ -71,6 +78,7 @@ async fn on_log(log: Arc<LogWriter>, group: GroupId, task: LogTask) -> Result<Do
             log.write(group, writes).await?;
             LogDone::Appended(last)
         }
+        LogTask::Read(indexes) => LogDone::Read(log.read(group, indexes).await?),
         LogTask::Delete => LogDone::Deleted(log.delete_group(group).await?),
     }))
 }

@@ -234,11 +234,7 @@ impl Driver {
         }
         let config = self.config.borrow_and_update();
         self.scheduler.set_guard(config.guard());
-        let retention = config.retention();
-        if *self.disk.state_store.retention != retention {
-            self.disk.state_store.retention = Arc::new(retention);
-            self.scheduler.retention_changed();
-        }
+        self.scheduler.set_config(config.clone());
     }
 
     fn run_scheduler(&mut self) {

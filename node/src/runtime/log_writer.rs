@@ -1,12 +1,13 @@
 //! Writes the logs of all groups. The writes that wait at the same time share a transaction and a flush.
 
 use std::{
+    ops::RangeInclusive,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use raftdeck_host::{faults::Faults, telemetry::latency::Latencies};
-use raftdeck_raft::{GroupId, HardState, Write};
+use raftdeck_raft::{Entry, GroupId, HardState, Index, Write};
 use raftdeck_replica::storage::{LOG, LogStore, Mark, StorageError};
 use tokio::{
     sync::{Notify, oneshot, watch},
@@ -136,6 +137,15 @@ impl LogWriter {
         waiting.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// See [`LogStore::read`].
+    pub(super) async fn read(
+        self: &Arc<Self>,
+        group: GroupId,
+        indexes: RangeInclusive<Index>,
+    ) -> Result<Option<Vec<Entry>>, StorageError> {
+        self.on_thread(move |conn, store| Ok(store.read(conn, group, &indexes))).await
+    }
+
     /// See [`LogStore::delete_group`].
     pub(super) async fn delete_group(self: &Arc<Self>, group: GroupId) -> Result<HardState, StorageError> {
         self.on_thread(move |conn, store| store.delete_group(conn, group)).await
@@ -186,7 +196,7 @@ mod tests {
     async fn append(log: &Arc<LogWriter>, index: u64) {
         let hard = HardState { term: Term(1), ..HardState::default() };
         let entries = vec![Entry { index: Index(index), term: hard.term, kind: EntryKind::Noop }];
-        let write = Write { seq: WriteSeq(index), hard, start: None, from: Index(index), entries };
+        let write = Write { seq: WriteSeq(index), hard, start: None, from: Index(index), entries, archived: 0 };
         let writes = GroupId::all(GROUPS).map(|group| Arc::clone(log).write(group, vec![write.clone()]));
         try_join_all(writes).await.unwrap();
     }

@@ -6,7 +6,7 @@ use raftdeck_host::telemetry::{
     latency::{Commits, Latencies},
     observer::Observer,
 };
-use raftdeck_placement::{StoredConfig, Table};
+use raftdeck_placement::{AgreedSettings, StoredConfig, Table};
 use raftdeck_raft::{GroupId, Index, RoleKind, Term};
 use raftdeck_replica::{
     group::{Event, Replica, founding::Standing},
@@ -41,6 +41,7 @@ struct Known {
     off_by_ms: i64,
     users_digest: u64,
     config: Option<StoredConfig>,
+    agreed: AgreedSettings,
     /// Index and term of the membership that the outbox has.
     membership: Option<(Index, Option<Term>)>,
     is_second_copy: bool,
@@ -77,9 +78,12 @@ impl Publisher {
             leader: raft.leader(),
             term: raft.term().0,
             in_touch: raft.in_touch(),
-            is_refilling: is_refilling(raft),
+            is_refilling: is_refilling(raft) || scheduler.health().is_held_up,
+            is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
+            is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
             is_set_back,
             keys_in_flight: replica.machine().service().keys.in_flight(),
+            format: replica.machine().format(),
             replicates_audit: replica.replicates_audit(),
             health: scheduler.health(),
         };
@@ -105,9 +109,10 @@ impl Publisher {
             inbox.users.send_replace(state.users.clone());
         }
         let config = state.placement.config();
-        if self.known.config.as_ref() != Some(config) {
+        if self.known.config.as_ref() != Some(config) || self.known.agreed != *state.placement.agreed() {
+            self.known.agreed.clone_from(state.placement.agreed());
             self.known.config = Some(config.clone());
-            self.setup.publish_config(config);
+            self.setup.publish_config(&state.placement);
         }
         if let Some(table) = state.placement.table()
             && self.setup.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())

@@ -1,12 +1,11 @@
-//! Adds the figures of the replicas and the changes of this node's problems to the journal.
+//! Adds the figures of the replicas to the journal.
 
-use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use raftdeck_diagnosis::Identity;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::JobState;
 use raftdeck_replica::{group::Replica, status::BusiestQueues};
-use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, Problem, ProblemChange, QueueFigures};
+use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, QueueFigures};
 use tokio::time::sleep;
 
 use crate::{context::NodeContext, handle::RequestError, journal::SAMPLE_MS};
@@ -17,7 +16,6 @@ const SAMPLED_QUEUES_MAX: usize = 20;
 /// Takes the context of each group, and ends with the node.
 pub(crate) async fn run(groups: Vec<Arc<NodeContext>>) -> Result<(), RequestError> {
     let node = &groups[0];
-    let mut problems = Vec::new();
     loop {
         // All nodes sample at the same times, so that a reader can add up the groups of different nodes.
         let now_ms = wall_ms();
@@ -25,28 +23,7 @@ pub(crate) async fn run(groups: Vec<Arc<NodeContext>>) -> Result<(), RequestErro
         sleep(Duration::from_millis(at_ms - now_ms)).await;
         let figures = sample(&groups).await?;
         node.journal.add(&JournalRecord { at_ms, figures: Some(figures), ..JournalRecord::default() });
-        let current = node.status().await?.problems;
-        // Only a leader examines queues. Their problems have not ended because another node has taken over.
-        let leads = |group: u64| {
-            groups.iter().any(|own| own.group.0 == group.max(1) && own.handle.replica_state().borrow().leads)
-        };
-        problems.retain(|problem: &Problem| problem.queue.is_empty() || leads(problem.group));
-        for change in problem_changes(&problems, &current) {
-            node.journal.add(&JournalRecord { at_ms, problem: Some(change), ..JournalRecord::default() });
-        }
-        problems = current;
     }
-}
-
-/// Returns the problems that have ended, and those that have begun. A problem stays the same when only its text changes.
-fn problem_changes(before: &[Problem], now: &[Problem]) -> Vec<ProblemChange> {
-    let mut changes = Vec::new();
-    for (these, others, ended) in [(before, now, true), (now, before, false)] {
-        let others: BTreeSet<Identity> = others.iter().map(Identity::of).collect();
-        let changed = these.iter().filter(|problem| !others.contains(&Identity::of(problem)));
-        changes.extend(changed.map(|problem| ProblemChange { problem: Some(problem.clone()), ended }));
-    }
-    changes
 }
 
 async fn sample(contexts: &[Arc<NodeContext>]) -> Result<Figures, RequestError> {
@@ -77,6 +54,7 @@ fn group_figures(replica: &Replica, busiest: &mut BusiestQueues) -> Option<Group
         applied: replica.machine().applied(),
         available: jobs.total_counts().get(JobState::Available),
         finished: final_states.map(|state| jobs.total_counts().get(state)).sum(),
+        discarded: jobs.total_counts().get(JobState::Discarded),
         queues: queues.filter(|queue| queue.available > 0).collect(),
     })
 }
@@ -104,20 +82,5 @@ mod tests {
         });
         keep_deepest_queues(&mut groups);
         assert_eq!(groups.map(|group| group.queues.len()), [15, 0, 5]);
-    }
-
-    #[test]
-    fn the_same_problem_of_another_queue_is_a_change() {
-        let problem = |queue: &str| Problem { queue: queue.into(), ..Default::default() };
-        let changes = problem_changes(&[problem("mail")], &[problem("mail"), problem("images")]);
-        assert_eq!(changes, [ProblemChange { problem: Some(problem("images")), ended: false }]);
-    }
-
-    #[test]
-    fn a_new_text_is_no_change_of_a_problem() {
-        let problem = |node, detail: &str| Problem { node, detail: detail.into(), ..Default::default() };
-        let changes = problem_changes(&[problem(1, "a"), problem(2, "b")], &[problem(2, "c"), problem(3, "d")]);
-        let changes = Vec::from_iter(changes.into_iter().map(|change| (change.problem.unwrap().node, change.ended)));
-        assert_eq!(changes, [(1, true), (3, false)]);
     }
 }

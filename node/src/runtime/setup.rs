@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_host::{address_book::AddressBook, clock::wall_ms, resources::memory::Taken};
-use raftdeck_placement::StoredConfig;
+use raftdeck_placement::Placement;
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
     group::{Retention, founding::Standing},
+    scheduler::SnapshotGate,
     scheduler::{Budget, Pacing, Settings},
 };
 use raftdeck_shared::cluster::ClusterFile;
@@ -24,6 +25,7 @@ pub(crate) struct Setup {
     pub(crate) started: Instant,
     pub(crate) budget: Budget,
     pub(crate) taken: Taken,
+    pub(crate) snapshot_gate: SnapshotGate,
     pub(crate) config: SharedConfig,
     pub(crate) book: Arc<AddressBook>,
     /// The driver of group 1 publishes these two.
@@ -57,14 +59,16 @@ impl Setup {
             tick_ms: timing.tick_ms,
             retention: Retention::new(log.keep_entries, budget.log_bytes()),
             guard: self.config.borrow().guard(),
+            config: Some(self.config.borrow().clone()),
             budget: *budget,
+            snapshot_gate: self.snapshot_gate.clone(),
             pacing,
         }
     }
 
     /// Passes the settings and the addresses of the log on to the rest of the node.
-    pub(crate) fn publish_config(&self, stored: &StoredConfig) {
-        self.book.follow_moves(&stored.addresses);
+    pub(crate) fn publish_config(&self, stored: &Placement) {
+        self.book.follow_moves(&stored.config().addresses);
         self.config.send_modify(|config| config.set_stored(stored));
     }
 

@@ -53,6 +53,7 @@ impl NodeContext {
         status.commit_latency = self.latencies.commit.statistics().filter(|_| status.role() == wire::Role::Leader);
         status.fsync_latency = self.latencies.fsync.statistics();
         status.repaired_records = self.handle.replica_state().borrow().health.repaired_records;
+        status.message_delay_ms = self.cluster.timing.message_delay_ms;
         status.faults_enabled = self.faults.enabled();
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();
@@ -82,9 +83,9 @@ impl NodeContext {
                 }
             }
         }
-        status.problems = self.problems.all();
+        status.problems =
+            self.problems.all(status.peers.iter().filter_map(|peer| self.links.problem(NodeId(peer.node))).collect());
         for peer in &mut status.peers {
-            status.problems.extend(self.links.problem(NodeId(peer.node)));
             let (link, heard) = self.links.view(NodeId(peer.node));
             peer.link = link.into();
             peer.heard_ms = heard.map(millis);

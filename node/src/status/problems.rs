@@ -13,22 +13,21 @@ use futures_util::future::join_all;
 use raftdeck_diagnosis::{
     Kind,
     disk_trend::DiskTrend,
-    node::NodeSample,
+    node::{NodeSample, token_expires},
     replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
-    scan::Scan,
+    scan::{REPORTED_MAX, Scan},
     waiting::{Executors, Inspection},
 };
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::JobState;
-use raftdeck_machine::Service as _;
-use raftdeck_raft::{NodeId, RoleKind};
+use raftdeck_raft::{Index, NodeId, RoleKind};
 use raftdeck_replica::{
     group::Replica,
     status::{add_statistics, named_queues},
 };
 use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
-    wire::{Latency, LinkState, Problem, ProblemCause, QueueStatus},
+    wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
 use raftdeck_types::duration::millis;
 use tokio::{
@@ -42,6 +41,7 @@ use crate::context::NodeContext;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 const LED_QUEUES_MAX: usize = 20;
 const DAY_SECONDS: u64 = 86_400;
 
@@ -55,6 +55,8 @@ struct GroupWatch {
 #[derive(Default)]
 struct GroupReport {
     problems: Vec<Problem>,
+    /// Those of its data, if another node leads.
+    copied: Vec<Problem>,
     queues: Vec<QueueStatus>,
 }
 
@@ -64,8 +66,10 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
     let mut set_aside = SetAside { data, bytes: 0, reading: None };
     let mut disk_trend = DiskTrend::default();
+    let crashes = restore(context).await;
     loop {
-        let Some(sample) = node_sample(&source, set_aside.bytes().await).await else { return };
+        let Some(sample) = node_sample(&source, set_aside.bytes().await, &crashes).await else { return };
+        let mut copied = Vec::new();
         let mut found = sample.problems();
         found.extend(disk_trend.problem(&sample, millis(context.started.elapsed())));
         let mut queues = Vec::new();
@@ -79,21 +83,39 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             // The replicas of a removed node are out of touch, as they should be.
             if !sample.is_removed {
                 found.extend(report.problems);
+                copied.extend(report.copied);
             }
             queues.extend(report.queues);
         }
+        found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
         found.extend(super::file_differences::problems(context));
         found.extend(context.observer.counts.refusals.problems());
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {
             problem.node = context.node.0;
         }
-        context.problems.update(found, &context.book);
+        for record in context.problems.update(found, copied, &context.book) {
+            context.journal.add(&record);
+        }
+        context.problems.leaders().wants_workers =
+            watches.len() > 1 && watches.iter().any(|watch| watch.scan.needs_other_groups());
 
         queues.sort_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
         queues.truncate(LED_QUEUES_MAX);
         *context.led_queues.lock().expect("no holder panics") = queues;
         sleep(SAMPLE_INTERVAL).await;
     }
+}
+
+/// Continues the problems that the last run has left open, and returns the crashes.
+async fn restore(context: &NodeContext) -> Vec<Downtime> {
+    let past = timeout(JOURNAL_TIMEOUT, context.journal.past()).await.unwrap_or_default();
+    let mut tracker = context.problems.tracker();
+    // Release 0.4.0 has left problems open that had ended. Its records state no severity.
+    let changes = past.iter().filter_map(|record| record.problem.as_ref());
+    for change in changes.filter(|change| change.problem.as_ref().is_some_and(|problem| problem.critical.is_some())) {
+        tracker.restore(change, wall_ms());
+    }
+    past.iter().filter_map(|record| record.downtime).filter(|downtime| downtime.crashed).collect()
 }
 
 /// A name that resolves to loopback is a mistake only if other nodes are on other machines.
@@ -118,18 +140,23 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
 }
 
 /// Returns `None` if the node is stopping.
-async fn node_sample(source: &Source, set_aside_bytes: u64) -> Option<NodeSample> {
+async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]) -> Option<NodeSample> {
     let context = &source.groups[0];
     let clock_ahead_ms = context.handle.query(|replica, _| replica.clock_off_by_ms()).await.ok()?;
     let median_ms = |latency: Option<Latency>| latency.map_or(0, |latency| latency.p50_us / 1000);
-    let round_trip = |peer: u64| (peer, median_ms(context.links.recent_round_trips(NodeId(peer))));
+    // Slow motion is intended. A commit may wait for one round trip, and take another.
+    let intended_ms = 4 * context.cluster.timing.message_delay_ms;
+    let unintended_ms = |latency| median_ms(latency).saturating_sub(intended_ms);
+    let round_trip = |peer: u64| (peer, unintended_ms(context.links.recent_round_trips(NodeId(peer))));
     let validity = source.tls.as_ref().map(|tls| tls.expires().duration_since(SystemTime::now()).unwrap_or_default());
     Some(NodeSample {
         node: context.node.0,
+        now_ms: wall_ms(),
+        crashes: crashes.to_vec(),
         disk_space: context.free_space.now(),
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
         pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
-        median_commit_ms: median_ms(context.latencies.commit.statistics()),
+        median_commit_ms: unintended_ms(context.latencies.commit.statistics()),
         median_round_trips_ms: context.book.known().iter().map(|peer| round_trip(peer.node)).collect(),
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
@@ -177,23 +204,44 @@ impl GroupWatch {
         let has_groups = context.handles.len() > 1;
         let mut problems = self.history.problems(&replica_sample(context, replica));
         let mut queues = Vec::new();
-        if leads && replica.raft().in_touch() {
+        let known = context.problems.tracker().of_group(context.group.0);
+        let of_leader = context.problems.leaders().problems.remove(&context.group);
+        let mut copied = Vec::new();
+        // A new leader has the current jobs once it has applied an entry of its own term.
+        let raft = replica.raft();
+        if leads && raft.in_touch() && raft.log().term_at(Index(replica.machine().applied())) == Some(raft.term()) {
             let jobs = &replica.machine().service().jobs;
-            problems.extend(self.scan.step(Inspection { jobs, executors: &executors(context), now_ms: wall_ms() }));
+            let elsewhere = &context.problems.workers_outside(context.group);
+            problems.extend(
+                self.scan
+                    .step(Inspection { jobs, executors: &executors(context), elsewhere, now_ms: wall_ms() }, &known),
+            );
+            problems.extend(expiring_tokens(replica).take(REPORTED_MAX));
             if has_groups {
                 let mut busiest = context.busiest.lock().expect("no holder panics");
                 queues = named_queues(jobs, busiest.look(jobs).iter().take(LED_QUEUES_MAX));
                 add_statistics(&mut queues, replica, wall_ms());
             }
+        } else {
+            self.scan = Scan::default();
+            copied = of_leader.unwrap_or(known);
         }
         if has_groups {
             problems.iter_mut().for_each(|problem| problem.group = context.group.0);
         }
-        GroupReport { problems, queues }
+        GroupReport { problems, copied, queues }
     }
 }
 
-fn has_replica(context: &NodeContext) -> bool {
+fn expiring_tokens(replica: &Replica) -> impl Iterator<Item = Problem> {
+    let now_ms = wall_ms();
+    let users = replica.machine().service().users.iter().filter(|(_, user)| !user.is_disabled);
+    users.filter_map(move |(name, user)| {
+        token_expires(name, user.tokens.iter().map(|token| token.expires_ms).max()?, now_ms)
+    })
+}
+
+pub(crate) fn has_replica(context: &NodeContext) -> bool {
     let table = context.table.borrow();
     let row = table.as_ref().and_then(|table| table.groups().get(&context.group));
     row.is_none_or(|row| row.replicas.contains(&context.node))
@@ -210,7 +258,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         term: raft.term().0,
         commit: raft.commit().0,
         is_out_of_touch: !raft.in_touch() && raft.membership().contains(context.node),
-        is_resyncing: raft.is_damaged(),
+        is_resyncing: !raft.is_whole(),
         is_second_copy: raft.is_second_copy(),
         is_corrupt: health.is_corrupt,
         corrupt_records: health.corrupt_records,
@@ -234,6 +282,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
             differs_at: replica.differing().get(&node).map(|index| index.0),
         });
     }
+    sample.commit_stalled_ms = replica.progress().commit_stalled_ms();
     let used = replica.memory_use();
     let holder = replica.machine().service().largest_holder();
     let group = if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };

@@ -176,20 +176,29 @@ impl Cluster {
         cluster.created_with(&options)
     }
 
-    fn created_with(mut self, options: &str) -> Cluster {
+    /// Starts nodes in slow motion, with faults enabled.
+    pub fn slow_motion(nodes: usize) -> Cluster {
+        Cluster::empty().created_with_timing(&format!("--slow --enable-faults --nodes {nodes}"), Timing::slow_motion())
+    }
+
+    fn created_with(self, options: &str) -> Cluster {
+        self.created_with_timing(options, timing())
+    }
+
+    fn created_with_timing(mut self, options: &str, timing: Timing) -> Cluster {
         let line = format!("up --bg --base-port {} {options}", self.ports.base());
         let words = Vec::from_iter(line.split(' '));
         let number = |option: &str| words.windows(2).find(|pair| pair[0] == option)?[1].parse().ok();
         admission::with_nodes(number("--nodes").unwrap_or(5), number("--groups").unwrap_or(1));
         // The file does not exist before the nodes start, so they get its timing from their environment.
         let mut up = self.command(&words);
-        for (name, ms) in timing_settings(timing()) {
+        for (name, ms) in timing_settings(timing) {
             up.env(format!("RAFTDECK_TIMING_{}", name.to_uppercase()), ms.to_string());
         }
         let output = CallOutput::of(&up.output().unwrap());
         assert_eq!(output.code, 0, "{line}: {output:?}");
         self.adopt_file();
-        assert_eq!(self.file.timing, timing());
+        assert_eq!(self.file.timing, timing);
         self
     }
 

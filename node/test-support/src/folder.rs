@@ -90,8 +90,10 @@ mod tests {
 
     #[test]
     fn only_a_failed_test_keeps_its_folder_and_shows_its_logs() {
-        let (passed, failed) = (TestFolder::in_memory(), TestFolder::in_memory());
-        let (removed, kept) = (passed.path().to_owned(), failed.path().to_owned());
+        let passed = TestFolder::in_memory();
+        let failed = TestFolder::in_memory();
+        let removed = passed.path().to_owned();
+        let kept = failed.path().to_owned();
         fs::create_dir(kept.join("n1")).unwrap();
         fs::write(kept.join("n1/node.log"), format!("first\n{}", "later\n".repeat(TAIL_LINES))).unwrap();
         drop(passed);

@@ -147,3 +147,29 @@ fn a_survivor_with_a_damaged_disk_keeps_what_is_left() {
     let opened = open(&before, "new", 1).unwrap();
     assert_eq!((opened.found.hard.damage, opened.machine.applied()), (None, 20 + SKIPPED));
 }
+
+#[test]
+fn no_node_starts_after_an_interrupted_restore_and_the_next_one_succeeds() {
+    struct Killed;
+    impl std::io::Read for Killed {
+        fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+            panic!("the process ends")
+        }
+    }
+    let (old, mut opened) = with_entries(0);
+    finish_jobs(&mut opened, 3);
+    let (_, file) = backup_of(&old, &opened);
+    let home = Home::new();
+    let restore = |file: &mut dyn std::io::Read| {
+        restore::restore(
+            &Directory::open(&home.data()).unwrap(),
+            &in_cluster("new", 1),
+            &[Membership::of([NodeId(1)])],
+            file,
+        )
+    };
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| restore(&mut Killed))).is_err());
+    assert!(open(&home, "new", 1).unwrap_err().to_string().contains("run `raftdeck restore` again"));
+    restore(&mut &file[..]).unwrap();
+    assert_eq!(open(&home, "new", 1).unwrap().machine.service().jobs.total_counts().total(), 3);
+}

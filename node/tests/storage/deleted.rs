@@ -47,11 +47,11 @@ fn a_job_that_finished_and_was_deleted_between_two_writes_is_gone() {
     append(&mut node, &[write(3, entries(1..=2, 3), 1)]);
     let job = NewJob { handler: "echo".into(), ..NewJob::default() };
     let ops = [
-        vec![Op::Submit(Submit { jobs: vec![job] })],
+        vec![Op::Submit(Submit::of(vec![job]))],
         vec![Op::Cancel(Cancel { job: JobId(1) }), Op::Delete(Delete { jobs: vec![JobId(1)] })],
     ];
     for (index, ops) in (1..).zip(ops) {
-        let calls = ops.into_iter().map(|op| Call { op: op.into(), session: None }).collect();
+        let calls = ops.into_iter().map(Call::of).collect();
         let _ = node.machine.apply(index, &Command { stamp_ms: 1, elapsed_ms: None, calls });
         let changes = node.machine.take_changes();
         node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
@@ -107,17 +107,10 @@ fn a_queue_with_its_own_rule_is_kept_apart() {
     let mut finish_at = |node: &mut Opened, stamp_ms, first: u64, queues: &[&str]| {
         let calls = (first..).zip(queues).flat_map(|(id, queue)| {
             let jobs = vec![NewJob { queue: (*queue).into(), ..NewJob::default() }];
-            [Op::Submit(Submit { jobs }), Op::Cancel(Cancel { job: JobId(id) })]
+            [Op::Submit(Submit::of(jobs)), Op::Cancel(Cancel { job: JobId(id) })]
         });
         index += 1;
-        node.machine.apply(
-            index,
-            &Command {
-                stamp_ms,
-                elapsed_ms: None,
-                calls: calls.map(|op| Call { op: op.into(), session: None }).collect(),
-            },
-        );
+        node.machine.apply(index, &Command { stamp_ms, elapsed_ms: None, calls: calls.map(Call::of).collect() });
         node.state_store.write(&mut node.state, &node.machine.take_changes(), &start(index, 3)).unwrap();
         listed(node)
     };

@@ -68,7 +68,7 @@ impl Home {
 
 pub(crate) fn command(text: &str) -> EntryKind {
     let job = NewJob { handler: "echo".into(), payload: Bytes::from(text.to_owned()), ..NewJob::default() };
-    EntryKind::Command(Command::of(1, Op::Submit(Submit { jobs: vec![job] }), None).encode())
+    EntryKind::Command(Command::of(1, Op::Submit(Submit::of(vec![job])), None).encode())
 }
 
 pub(crate) fn entry(index: u64, term: u64) -> Entry {
@@ -89,7 +89,7 @@ pub(crate) fn hard(term: u64) -> HardState {
 }
 
 pub(crate) fn write(term: u64, entries: Vec<Entry>, from: u64) -> Write {
-    Write { seq: WriteSeq(from), hard: hard(term), start: None, from: Index(from), entries }
+    Write { seq: WriteSeq(from), hard: hard(term), start: None, from: Index(from), entries, archived: 0 }
 }
 
 pub(crate) fn start(index: u64, term: u64) -> LogStart {
@@ -123,10 +123,8 @@ pub(crate) fn finish_jobs(opened: &mut Opened, count: u64) {
 /// Like [`finish_jobs`], for these jobs.
 pub(crate) fn finish(opened: &mut Opened, jobs: Vec<NewJob>) {
     let count = jobs.len() as u64;
-    let mut command = Command::of(1, Op::Submit(Submit { jobs }), None);
-    command
-        .calls
-        .extend((1..=count).map(|job| Call { op: Op::Cancel(Cancel { job: JobId(job) }).into(), session: None }));
+    let mut command = Command::of(1, Op::Submit(Submit::of(jobs)), None);
+    command.calls.extend((1..=count).map(|job| Call::of(Op::Cancel(Cancel { job: JobId(job) }))));
     let _ = opened.machine.apply(1, &command);
     let changes = opened.machine.take_changes();
     opened.state_store.write(&mut opened.state, &changes, &start(1, 3)).unwrap();

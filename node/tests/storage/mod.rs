@@ -380,8 +380,8 @@ fn a_corrupt_state_database_is_rebuilt_from_the_log_or_by_a_leader() {
     drop(opened);
     home.corrupt("state.db");
     let opened = home.open();
-    assert_eq!((opened.found.start, opened.found.entries.len()), (LogStart::default(), 0));
-    assert_eq!((opened.found.hard.damage, opened.machine.applied()), (damage(10, 3), 0));
+    assert_eq!((opened.found.start, opened.found.entries.len()), (start(4, 3), 6));
+    assert_eq!((opened.found.hard, opened.machine.applied()), (hard(3), 0), "it keeps its vote");
 }
 
 /// A start reads the live jobs only, so corrupt pages of finished jobs are found later.

@@ -1,14 +1,18 @@
 //! Scrubbing finds each corrupt record, and only the same version from a peer repairs it.
 
+use std::os::unix::fs::FileExt as _;
+
 use raftdeck_jobs::{Cancel, Claim, Failure, Failures, JobId, LeaseToken, NewJob, Op, Submit};
 use raftdeck_keys::{Action, Put};
 use raftdeck_machine::LogFormat;
+use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::{self, Command},
     storage::{
-        Opened, Record, StateStore,
+        Directory, Files, GroupFiles, Opened, Record, StateStore,
         repair::{Verdict, read_copy, repair},
         scrub::{self, Cursor},
+        tasks::{GroupDisk, StateDone, StateTask},
     },
 };
 use raftdeck_test_support::noise;
@@ -30,7 +34,7 @@ fn filled(format: LogFormat, more: usize) -> (Home, Opened) {
     apply(&mut node, group::Op::Upgrade(format));
     let jobs =
         [100, 9_000, 100, 9_000].map(|bytes| NewJob { payload: noise(bytes + more).into(), ..NewJob::default() });
-    apply(&mut node, Op::Submit(Submit { jobs: jobs.into() }));
+    apply(&mut node, Op::Submit(Submit::of(jobs.into())));
     for (job, bytes) in [(JobId(3), 100), (JobId(4), 9_000)] {
         apply(&mut node, Op::Cancel(Cancel { job }));
         let put = Put { key: "k".into(), value: noise(bytes + more).into(), ..Put::default() };
@@ -125,7 +129,7 @@ fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
     let error = "timeout ".repeat(50);
     for node in [&mut node, &mut peer] {
         apply(node, group::Op::Upgrade(LogFormat::NEWEST));
-        apply(node, Op::Submit(Submit { jobs: vec![NewJob { handler: "h".into(), ..NewJob::default() }] }));
+        apply(node, Op::Submit(Submit::of(vec![NewJob { handler: "h".into(), ..NewJob::default() }])));
         let handlers = vec!["h".into()];
         apply(
             node,
@@ -151,4 +155,64 @@ fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
     assert_eq!(repair(&node.state, &Record::Job(job), copy.as_deref()).unwrap(), Verdict::Repaired);
     assert_eq!(node.state_store.job(&node.state, job).unwrap().unwrap().end.error, Some(error));
     StateStore::check_all(&node.state).unwrap();
+}
+
+/// Overwrites the start of the first page of a table or an index.
+fn overwrite_root(home: &Home, node: &Opened, name: &str, bytes: &[u8]) {
+    node.state.execute_batch("pragma wal_checkpoint(truncate)").unwrap();
+    let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = ?";
+    let at: u32 = node.state.query_row(sql, [name], |row| row.get(0)).unwrap();
+    let file = std::fs::File::options().write(true).open(home.data().join("state.db")).unwrap();
+    file.write_all_at(bytes, at.into()).unwrap();
+    node.state.execute_batch("pragma shrink_memory").unwrap();
+}
+
+fn rewrite(home: &Home, node: &mut Opened) {
+    let directory = Directory::open(&home.data()).unwrap();
+    let files = GroupFiles { files: &directory as &dyn Files, group: GroupId::FIRST };
+    let disk = GroupDisk { group: GroupId::FIRST, files, store: &node.state_store, chunk_bytes: 1 << 20 };
+    let live = node.machine.service().jobs.live().map(|job| (job.id, job.digest())).collect();
+    let done = disk.run_state(&mut node.state, StateTask::Rewrite { bytes_max: u64::MAX, live });
+    assert!(matches!(done, Ok(StateDone::Rewritten)), "{done:?}");
+}
+
+#[test]
+fn the_jobs_of_a_lost_page_are_repaired_after_a_rewrite() {
+    for table in ["payloads", "finished", "live"] {
+        let [(home, mut node), (_b, peer), (_c, other)] = [0, 0, 1].map(|more| filled(LogFormat::NEWEST, more));
+        overwrite_root(&home, &node, table, &[0; 4096]);
+        rewrite(&home, &mut node);
+        let corrupt = scrubbed(&node);
+        assert_eq!(corrupt.len(), 2, "{table}");
+        for record in &corrupt {
+            let verdicts = [&other, &peer]
+                .map(|from| repair(&node.state, record, read_copy(&from.state, record).unwrap().as_deref()).unwrap());
+            assert_eq!(verdicts, [Verdict::Corrupt, Verdict::Repaired], "{table}");
+            assert_eq!(read_copy(&node.state, record).unwrap(), read_copy(&peer.state, record).unwrap());
+        }
+        StateStore::check_all(&node.state).unwrap();
+    }
+}
+
+#[test]
+fn scrubbing_finds_an_index_that_lacks_a_job() {
+    let (home, mut node) = filled(LogFormat::NEWEST, 0);
+    // The header of a leaf with one cell, in the place of two.
+    overwrite_root(&home, &node, "finished_badly", &[10, 0, 0, 0, 1]);
+    let error = scrub::step(&node.state, Cursor::default(), u64::MAX, false).unwrap_err();
+    assert!(error.to_string().contains("an index lacks job 4"), "{error}");
+    rewrite(&home, &mut node);
+    assert_eq!(scrubbed(&node), []);
+}
+
+#[test]
+fn a_node_does_not_take_its_own_cleared_state_for_a_replaced_file() {
+    let (home, mut node) = filled(LogFormat::NEWEST, 0);
+    let directory = Directory::open(&home.data()).unwrap();
+    directory.know().unwrap();
+    // While the old file is open, no new one gets its inode.
+    let _old = std::fs::File::open(home.data().join("state.db")).unwrap();
+    raftdeck_replica::storage::snapshot::install_empty(&mut node.state, &directory).unwrap();
+    directory.check().unwrap();
+    assert_eq!(node.state_store.job(&node.state, JobId(1)).unwrap(), None);
 }

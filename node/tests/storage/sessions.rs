@@ -11,13 +11,13 @@ fn sessions_survive_a_restart() {
     let home = Home::new();
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);
-    let opened = node.machine.apply(1, &Command::of(1000, Op::OpenSession, None)).answers;
+    let opened = node.machine.apply(1, &Command::of(1000, Op::OPEN_SESSION, None)).answers;
     let [Answer { reply: AnyReply::Jobs(Reply::SessionOpened { session }), .. }] = opened[..] else {
         panic!("{opened:?}")
     };
     let submit = |stamp_ms| {
         let jobs = vec![NewJob { handler: "h".into(), ..NewJob::default() }];
-        Command::of(stamp_ms, Op::Submit(Submit { jobs }), Some(SessionCall { session, seq: 1 }))
+        Command::of(stamp_ms, Op::Submit(Submit::of(jobs)), Some(SessionCall { session, seq: 1 }))
     };
     let first = node.machine.apply(2, &submit(1001)).answers.remove(0);
     let changes = node.machine.take_changes();
@@ -30,7 +30,7 @@ fn sessions_survive_a_restart() {
     assert_eq!(node.machine.apply(3, &submit(1002)).answers, [first]);
     assert_eq!(node.machine.service().jobs.live_count(), 1);
     // Log time passes: when another session is opened, the first one has expired and is deleted.
-    node.machine.apply(4, &Command::of(1002 + SESSION_TTL_MS, Op::OpenSession, None));
+    node.machine.apply(4, &Command::of(1002 + SESSION_TTL_MS, Op::OPEN_SESSION, None));
     let changes = node.machine.take_changes();
     node.state_store.write(&mut node.state, &changes, &start(4, 3)).unwrap();
     let ids: Vec<i64> = node

@@ -88,7 +88,7 @@ fn an_interrupted_start_keeps_the_log_that_it_has_set_aside() {
 }
 
 #[test]
-fn the_log_of_other_groups_is_not_removed_for_a_group_without_entries() {
+fn the_log_of_other_groups_is_not_removed_for_a_group_without_its_state() {
     let interrupted = |steps| {
         let home = ended();
         open_groups(&Failing::after(&home, steps), 3, &identity(1)).unwrap_err();
@@ -100,7 +100,7 @@ fn the_log_of_other_groups_is_not_removed_for_a_group_without_entries() {
     fs::hard_link(home.data().join("log.db"), home.data().join("link")).unwrap();
     let node = open_groups(&Directory::open(&home.data()).unwrap(), 3, &identity(1)).unwrap();
     assert_eq!((node.groups[0].found.entries.len(), node.groups[0].found.hard.damage), (10, None));
-    assert_eq!(node.groups[2].found.hard.damage.map(|damage| damage.until), Some(Index(10)));
+    assert_eq!((node.groups[2].found.entries.len(), node.groups[2].machine.applied()), (6, 0));
     assert_eq!(fs::metadata(home.data().join("log.db")).unwrap().nlink(), 2, "it is the same file");
 }
 
@@ -198,7 +198,7 @@ fn with_corrupt_jobs(is_compacted: bool) -> Home {
     };
     let mut jobs = vec![job; 10];
     jobs[1].handler = "other".into();
-    let commands = [Op::Submit(Submit { jobs }), Op::Claim(claim), cancel(3), cancel(4)]
+    let commands = [Op::Submit(Submit::of(jobs)), Op::Claim(claim), cancel(3), cancel(4)]
         .map(|op| Command { elapsed_ms: Some(1), ..Command::of(1, op, None) });
     let home = Home::new();
     let mut opened = home.open();

@@ -6,12 +6,12 @@ Invariants:
 - an operation that may have been done raises `Unknown`, never `NotDone` or `Refused`.
 """
 
+import asyncio
 import copy
 import math
-import random
 import threading
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple, cast
@@ -28,8 +28,9 @@ from .errors import Refused as Refused
 from .errors import Unknown as Unknown
 from .forks import PerProcess
 from .plain_grpc import Failed, NotSent
+from .search import Search
 from .steps import Step, Steps, run, run_async, sleep, time_left
-from .transport import BULK_REQUESTS, Transport, wait_of
+from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
 
 # All times are in seconds.
 TIMEOUT = 10.0
@@ -134,8 +135,16 @@ class Caller:
     async def _call_async(self, request: Message, timeout: float) -> Any:
         if isinstance(request, BULK_REQUESTS) or wait_of(request):
             return await run_async(perform(self, request, timeout))
-        async with self._transport.get().of_loop().turns:
-            return await run_async(perform(self, request, timeout))
+        deadline = time.monotonic() + timeout
+        turns = self._transport.get().of_loop().turns
+        try:
+            await asyncio.wait_for(turns.acquire(), timeout if turns.locked() and timeout < math.inf else None)
+        except asyncio.TimeoutError:
+            raise NotDone(f"no time to ask a node: {OPERATIONS_MAX} earlier calls are still pending") from None
+        try:
+            return await run_async(perform(self, request, time_left(deadline)))
+        finally:
+            turns.release()
 
     def _ask(self, request: Message, timeout: float = TIMEOUT) -> Step:
         return Step(self.call, self._call_async, (request, timeout))
@@ -150,6 +159,7 @@ class Caller:
         maybe_done = False
         timeouts: dict[str, float] = {}
         unreachable: set[str] = set()
+        search = Search()
         failure: Error = NotDone("no time to ask a node")
         while time_left(deadline):
             if session is not None:
@@ -162,13 +172,15 @@ class Caller:
             try:
                 return (yield Step(self._send, self._send_async, (address, request, deadline, timeout)))
             except Failed as error:
-                code, text, headers = error.code, str(error), error.headers
-                is_sent = not isinstance(error, NotSent)
+                failed = error
+            code, text, headers = failed.code, str(failed), failed.headers
+            is_sent = not isinstance(failed, NotSent)
+            must_leave = False
             elapsed = time.monotonic() - started
             pause = PAUSE if elapsed < TIMEOUT / 2 else PAUSE_FULL
             if time.monotonic() - attempted_at >= 0.9 * timeout:
                 timeouts[address] = min(2 * timeout, SLOW_ATTEMPT_MAX)
-            elif not is_sent:
+            elif not (is_sent or failed.is_of_connection):
                 unreachable.add(address)
             if is_sent:
                 unreachable.discard(address)
@@ -176,16 +188,16 @@ class Caller:
             failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
             if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
                 session.id = 0
-            elif "raftdeck-session" in headers or code in NOT_ADMITTED:
+            elif "raftdeck-session" in headers or code in NOT_ADMITTED or failed.is_refusal_of_proxy():
                 failure = Refused(code, text)
                 break
             elif code in UNDECIDED:
                 maybe_done |= is_sent and (session is not None or is_bulk)
-                self._leave(address, headers)
+                must_leave = True
             elif is_of_keys and text != TOO_MANY_REQUESTS:
                 raise Refused(code, text)
             elif code == Code.FAILED_PRECONDITION:
-                self._leave(address, headers)
+                must_leave = True
             elif code == Code.RESOURCE_EXHAUSTED:
                 failure, pause = Refused(code, text), PAUSE_FULL
                 if elapsed >= give_up.if_full:
@@ -194,13 +206,15 @@ class Caller:
                     session.seq += 1  # The session may have recorded the refusal.
             elif code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
                 raise Refused(code, text)
+            if must_leave and (yield from self._leave(search, address, failed, attempted_at)):
+                pause = 0
             if is_bulk and maybe_done:
                 raise Unknown(f"the outcome is unknown; the node at {address}: {text}")
             if is_bulk and elapsed > TIMEOUT:
                 break
             if elapsed >= give_up.if_unreachable and unreachable >= {*self._seeds, *self._members}:
                 break
-            if time_left(deadline) < 2 * pause:
+            if time_left(deadline) < max(2 * pause, PAUSE):
                 break  # An attempt without time for its reply would only make the outcome unknown.
             yield sleep(pause)
         raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
@@ -223,13 +237,16 @@ class Caller:
         transport = self._transport.get()
         return await run_async(transport.attempt(address, request, self._group, self._headers, deadline, timeout))
 
-    def _leave(self, address: str, headers: Mapping[str, str]) -> None:
-        """Turns to the leader that a node has named, or else to any other node."""
-        self._members = _split(headers.get("raftdeck-members", "")) or self._members
-        if self._leader != address:
-            return  # Another thread has left this node already.
-        others = sorted({*self._seeds, *self._members} - {address}) or [address]
-        self._leader = headers.get("raftdeck-leader") or random.choice(others)
+    def _leave(self, search: Search, address: str, failed: Failed, attempted_at: float) -> Steps[bool]:
+        """Turns to the next node. Returns whether to ask it without a pause."""
+        self._members = _split(failed.headers.get("raftdeck-members", "")) or self._members
+        if address not in self._members and not failed.is_of_connection:
+            # It may be a load balancer, or a name of several nodes.
+            yield self._transport.get().reroute(address)
+        turn = search.after(address, failed, attempted_at, self._seeds, self._members)
+        if self._leader == address:  # Otherwise another thread has left this node already.
+            self._leader = turn.address
+        return turn.is_at_once
 
 
 def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:

@@ -45,6 +45,11 @@ STATE_WORDS = {"waiting", "failed", "unfinished", "finished"}
 FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
 
 
+def _warn_of_expiry(jobs: Iterable[wire.Submitted]) -> None:
+    if doomed := [job.id for job in jobs if job.expires_before_due]:
+        _logger.warning("job %d will never run: its expiry counts from the submit, and it is due later", doomed[0])
+
+
 class Client(Caller):
     """Submits and manages jobs. Threads may share a client, and so may the children of `fork()`.
 
@@ -59,6 +64,7 @@ class Client(Caller):
         Without its ending `_ms`, a field takes a `timedelta` or a `datetime`. A payload such as a dict is JSON.
         """
         reply: wire.SubmitReply = yield self._ask(wire.SubmitRequest(job=new_job(handler, payload, fields)))
+        _warn_of_expiry([reply.job])
         return reply.job
 
     @blocking
@@ -74,6 +80,7 @@ class Client(Caller):
         if len(jobs) > 1 and (jobs[0].unique.key or jobs[0].idempotency_key):
             _logger.warning("%d jobs share one unique key or idempotency key, so at most one is created", len(jobs))
         reply = yield self._ask(wire.SubmitBulkRequest(jobs=jobs))
+        _warn_of_expiry(reply.jobs)
         return list(reply.jobs)
 
     @blocking
@@ -140,14 +147,23 @@ class Client(Caller):
     def retry(self, job_id: int, *, force: bool = False, dependents: bool = False) -> Steps[wire.RetryReply]:
         """Lets a job that waits or has failed start again. The reply says in `refused` if that is not possible.
 
-        With `force`, it runs whatever it depends on. With `dependents`, the jobs that its end has cancelled wait again.
+        With `force`, it runs whatever it depends on. With `dependents`, the jobs that its end has cancelled wait again,
+        and `refused` has a line for each that cannot.
         """
-        reply: wire.RetryReply = yield self._ask(wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents))
-        if dependents:
+        request = wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents)
+        if not dependents:
+            reply: wire.RetryReply = yield self._ask(request)
+            return reply
+        revived: wire.BulkReply = yield self._ask(wire.RetryDependentsRequest(retry=request), BULK_TIMEOUT)
+        reply = revived.retry
+        if not revived.HasField("retry"):  # The node runs release 0.4.0, and has done nothing.
+            reply = yield self._ask(request)
             try:
-                yield self._ask(wire.RetryDependentsRequest(parents=[job_id]), BULK_TIMEOUT)
+                revived = yield self._ask(wire.RetryDependentsRequest(parents=[job_id]), BULK_TIMEOUT)
             except (NotDone, Refused) as error:
                 raise Unknown(f"job {job_id} may have been retried, but not its dependents: {error}") from error
+        reasons = [reply.refused, *(reason for _, reason in sorted(revived.refusals.items()))]
+        reply.refused = "\n".join(reason for reason in reasons if reason)
         return reply
 
     @blocking
@@ -380,12 +396,18 @@ class Client(Caller):
         running_per_key: int | None = None,
         rate_per_key: tuple[int, timedelta] | None = None,
         waiting: int | None = None,
+        max_wait: timedelta | None = None,
     ) -> Steps[None]:
-        """Gives a queue these limits and no others. A rate is so many jobs in a time."""
+        """Gives a queue these limits and no others. A rate is so many jobs in a time.
+
+        A wait beyond `max_wait`, by default five minutes, is reported as a problem. Zero stands for no limit.
+        """
         limits = wire.QueueLimits(queue=queue, running=running, running_per_key=running_per_key, waiting=waiting)
         for given, field in ((rate, limits.rate), (rate_per_key, limits.rate_per_key)):
             if given:
                 field.jobs, field.period_ms = given[0], round(given[1].total_seconds() * 1000)
+        if max_wait is not None:
+            limits.max_wait_ms = round(max_wait.total_seconds() * 1000)
         yield self._ask(wire.SetLimitsRequest(limits=limits))
 
     @blocking

@@ -57,7 +57,7 @@ class Connection(ABC):
             if not exchange.has_ended:
                 exchange.cancel()
                 self._flush()
-            if self._is_retired or self.channel.end_reason:
+            if self._is_retired or self.channel.end_reason or self.channel.is_draining:
                 self.retire()
 
     def retire(self) -> None:

@@ -24,8 +24,9 @@ from . import groups, leases
 from . import jobs_pb2 as wire
 from .client import Client
 from .errors import Error, Refused
+from .isolation import Isolation
 from .keeper import IfStuck, Keeper
-from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome, Phase, logged, logger
+from .leases import LEASES_MAX, RELEASED, Lease, Outcome, Phase, logged, logger
 from .steps import time_left
 
 # All times are in seconds.
@@ -36,9 +37,6 @@ CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
 STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
 RETRY_AFTER = 0.5
 KEEPER_RESTART_AFTER = 5.0
-
-# A suspect that cannot run here now waits in the cluster.
-SNOOZED = Outcome(End.RELEASE, delay_ms=1000)
 
 
 class Order(Enum):
@@ -63,6 +61,8 @@ class Profile:
     order: Order = Order.OLDEST
     batch_delay: float = 0.0  # for which an outcome or a free slot waits for others, to share their request
     spare_attempts: int = 0  # The last attempts of its jobs do not run them.
+    isolate: bool = False  # An expired lease counts as a crash.
+    interrupted: Outcome = RELEASED  # of a job that still runs when the engine closes
     if_stuck: IfStuck = IfStuck()
 
 
@@ -84,13 +84,15 @@ class Engine:
         self._claiming = 0  # slots of pending claims
         self._turns: deque[object] = deque()  # of the threads that wait for slots
         self._held: set[Lease] = set()
-        self._suspects: set[Lease] = set()  # those of them that have lost a worker
         self._occupying: set[Lease] = set()  # those of them that take a slot
+        self._isolation = Isolation(profile.isolate, profile.spare_attempts)
         self._outcomes: dict[int, dict[Lease, Outcome]] = defaultdict(dict)  # that each group is yet to record
         self._starts: dict[int, dict[Lease, float]] = defaultdict(dict)  # the same, with the time of each
         self._keeper: Keeper | None = None
         self._keeper_started_at = 0.0
         self._start_keeper()
+        if self._keeper:
+            self._keeper.wait_until_started()
         self._spawn(self._watch_deadlines)
 
     def consume(self, queues: Sequence[str] | None, slots: int) -> None:
@@ -121,7 +123,7 @@ class Engine:
         return None
 
     def start(self, lease: Lease, only_once: bool = False) -> None:
-        """Notes that a job begins to run. See `Lease.has_started_before` for `only_once`."""
+        """Notes that a job begins to run. With `only_once`, the cluster records that in `STARTED_STEP`."""
         with self._lock:
             phase = Phase.STARTED_ONCE if only_once else Phase.STARTED
             if lease.phase < phase:
@@ -174,17 +176,18 @@ class Engine:
         cut_short = []
         for lease in self._leases():
             if lease.phase == Phase.STARTED_ONCE:
+                lease.is_lost = True
                 cut_short.append(lease)
             elif lease.phase < Phase.ENDED:
                 lease.stop("the worker stops")
-                self.settle(lease, RELEASED)
+                self.settle(lease, self._profile.interrupted if lease.phase == Phase.STARTED else RELEASED)
         self.flush()
         with self._lock:
             self._closed.set()
             keeper, self._keeper = self._keeper, None
             for changed in self._has_outcomes.values():
                 changed.notify_all()
-        leases.abandon(self._client, cut_short, STOP_TIMEOUT)
+        leases.abandon(self._client, cut_short, STOP_TIMEOUT, has_crashed=False)
         if keeper:
             keeper.close()
 
@@ -254,18 +257,12 @@ class Engine:
             return [lease for lease in claimed if self._admit(lease)], reply.index
 
     def _admit(self, lease: Lease) -> bool:
-        # A job whose outcome is on its way still suffers from a crash, unless it is only given back.
-        concerned = self._held if lease.job.lost_attempts else self._suspects
-        others = (other for other in concerned if self._outcomes[other.group].get(other) is not SNOOZED)
-        must_wait = any(leases.are_kept_apart(lease.job, other.job, self._profile.spare_attempts) for other in others)
         self._held.add(lease)
-        if lease.job.lost_attempts:
-            self._suspects.add(lease)
-        if must_wait:
-            self.settle(lease, SNOOZED)
+        if postponed := self._isolation.admit(lease):
+            self.settle(lease, postponed)
         else:
             self._occupying.add(lease)
-        return not must_wait
+        return not postponed
 
     @contextmanager
     def _reserve(self, group: int, shares_slots: bool, is_current: Callable[[], bool]) -> Iterator[int]:
@@ -320,8 +317,8 @@ class Engine:
                     with self._lock:
                         for lease in batch:
                             del outcomes[lease]
+                            self._isolation.forget(lease)
                         self._held.difference_update(batch)
-                        self._suspects.difference_update(batch)
                         self._advance(batch, Phase.GONE)
                         changed.notify_all()
                 leases.record_starts(self._client, started)

@@ -51,15 +51,17 @@ class BulkRequest(_message.Message):
     def __init__(self, action: _Optional[str] = ..., query: _Optional[str] = ..., as_of: _Optional[str] = ..., rate: _Optional[int] = ..., force: _Optional[bool] = ..., dependents: _Optional[bool] = ..., progress: _Optional[bool] = ...) -> None: ...
 
 class RetryDependentsRequest(_message.Message):
-    __slots__ = ("parents", "progress")
+    __slots__ = ("parents", "progress", "retry")
     PARENTS_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_FIELD_NUMBER: _ClassVar[int]
     parents: _containers.RepeatedScalarFieldContainer[int]
     progress: bool
-    def __init__(self, parents: _Optional[_Iterable[int]] = ..., progress: _Optional[bool] = ...) -> None: ...
+    retry: RetryRequest
+    def __init__(self, parents: _Optional[_Iterable[int]] = ..., progress: _Optional[bool] = ..., retry: _Optional[_Union[RetryRequest, _Mapping]] = ...) -> None: ...
 
 class BulkReply(_message.Message):
-    __slots__ = ("finished", "done", "skipped", "refused", "refusals", "dependents", "index", "started_at_ms")
+    __slots__ = ("finished", "done", "skipped", "refused", "refusals", "dependents", "index", "started_at_ms", "retry")
     class RefusalsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -75,6 +77,7 @@ class BulkReply(_message.Message):
     DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_FIELD_NUMBER: _ClassVar[int]
     finished: bool
     done: int
     skipped: int
@@ -83,7 +86,8 @@ class BulkReply(_message.Message):
     dependents: _containers.RepeatedScalarFieldContainer[int]
     index: int
     started_at_ms: int
-    def __init__(self, finished: _Optional[bool] = ..., done: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Mapping[int, str]] = ..., dependents: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ..., started_at_ms: _Optional[int] = ...) -> None: ...
+    retry: RetryReply
+    def __init__(self, finished: _Optional[bool] = ..., done: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Mapping[int, str]] = ..., dependents: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ...) -> None: ...
 
 class CallFrame(_message.Message):
     __slots__ = ("calls", "refused")
@@ -222,14 +226,16 @@ class CallFailure(_message.Message):
     def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., leader: _Optional[str] = ..., members: _Optional[str] = ..., session: _Optional[str] = ..., group: _Optional[str] = ..., groups: _Optional[str] = ..., epoch: _Optional[str] = ..., invalid: _Optional[str] = ...) -> None: ...
 
 class KeysRequest(_message.Message):
-    __slots__ = ("operation", "session", "audit")
+    __slots__ = ("operation", "session", "audit", "origin")
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     AUDIT_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     operation: bytes
     session: SessionCall
     audit: bytes
-    def __init__(self, operation: _Optional[bytes] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., audit: _Optional[bytes] = ...) -> None: ...
+    origin: bytes
+    def __init__(self, operation: _Optional[bytes] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., audit: _Optional[bytes] = ..., origin: _Optional[bytes] = ...) -> None: ...
 
 class KeysReply(_message.Message):
     __slots__ = ("reply", "applied")
@@ -364,16 +370,18 @@ class SubmitBulkReply(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Submitted, _Mapping]]] = ...) -> None: ...
 
 class Submitted(_message.Message):
-    __slots__ = ("id", "state", "index", "duplicate")
+    __slots__ = ("id", "state", "index", "duplicate", "expires_before_due")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_BEFORE_DUE_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: JobState
     index: int
     duplicate: bool
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ...) -> None: ...
+    expires_before_due: bool
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ..., expires_before_due: _Optional[bool] = ...) -> None: ...
 
 class ClaimRequest(_message.Message):
     __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session", "round_robin")
@@ -926,20 +934,22 @@ class EventReply(_message.Message):
     def __init__(self, waiting: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
 
 class QueueLimits(_message.Message):
-    __slots__ = ("queue", "running", "rate", "running_per_key", "rate_per_key", "waiting")
+    __slots__ = ("queue", "running", "rate", "running_per_key", "rate_per_key", "waiting", "max_wait_ms")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
     RUNNING_PER_KEY_FIELD_NUMBER: _ClassVar[int]
     RATE_PER_KEY_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
+    MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     running: int
     rate: Rate
     running_per_key: int
     rate_per_key: Rate
     waiting: int
-    def __init__(self, queue: _Optional[str] = ..., running: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., running_per_key: _Optional[int] = ..., rate_per_key: _Optional[_Union[Rate, _Mapping]] = ..., waiting: _Optional[int] = ...) -> None: ...
+    max_wait_ms: int
+    def __init__(self, queue: _Optional[str] = ..., running: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., running_per_key: _Optional[int] = ..., rate_per_key: _Optional[_Union[Rate, _Mapping]] = ..., waiting: _Optional[int] = ..., max_wait_ms: _Optional[int] = ...) -> None: ...
 
 class Rate(_message.Message):
     __slots__ = ("jobs", "period_ms")

@@ -30,6 +30,7 @@ SILENT_AFTER = 0.25
 READ_EVERY = 0.05  # Waking for each record would cost more than the job.
 LOOK_EVERY = 0.25  # whether the worker has ended
 ABANDON_TIMEOUT = 4.0
+START_TIMEOUT = 30.0
 
 # The phase, the job, its token and its attempt.
 RECORD = struct.Struct("<BQQI")
@@ -70,7 +71,7 @@ class Keeper:
         reader, self._pipe = os.pipe()
         try:
             # In a session of its own, it does not get the Ctrl-C of the worker.
-            self._process = subprocess.Popen(command, stdin=reader, stdout=subprocess.DEVNULL, start_new_session=True)
+            self._process = subprocess.Popen(command, stdin=reader, stdout=subprocess.PIPE, start_new_session=True)
         except BaseException:
             os.close(self._pipe)
             raise
@@ -86,6 +87,11 @@ class Keeper:
         with suppress(OSError):
             del self._unsent[: os.write(self._pipe, self._unsent)]
 
+    def wait_until_started(self) -> None:
+        """On a busy machine, an interpreter can take longer to start than a short lease lasts."""
+        if self._process.stdout:
+            sockets.wait(self._process.stdout.fileno(), START_TIMEOUT)
+
     def runs(self) -> bool:
         return self._process.poll() is None and len(self._unsent) < UNSENT_BYTES_MAX
 
@@ -93,6 +99,8 @@ class Keeper:
         self._process.kill()
         self._process.wait()
         os.close(self._pipe)
+        if self._process.stdout:
+            self._process.stdout.close()
 
 
 class Journal:
@@ -129,6 +137,8 @@ class Journal:
 
 
 def main() -> None:
+    with suppress(OSError):  # The worker may have ended already.
+        os.write(1, b"started\n")
     with open(0, "rb", buffering=0, closefd=False) as pipe:
         settings = json.loads(pipe.readline())
     with credentials.as_files(settings["pems"]) as files:
@@ -137,7 +147,7 @@ def main() -> None:
     journal = Journal(settings["groups"])
     _stand_by(client, journal, settings["worker"], settings["lease"], IfStuck(*settings["if_stuck"]))
     journal.read()
-    leases.abandon(client, list(journal.held.values()), ABANDON_TIMEOUT)
+    leases.abandon(client, list(journal.held.values()), ABANDON_TIMEOUT, has_crashed=True)
 
 
 def _stand_by(client: Client, journal: Journal, worker: int, length: float, if_stuck: IfStuck) -> None:

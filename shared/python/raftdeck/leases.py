@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
@@ -25,9 +26,9 @@ LEASE_MIN = 1.0  # seconds
 BATCH_BYTES_MAX = 4 << 20
 ERROR_BYTES_MAX = 4096
 
-# The step by which a job that may run only once has started. Its value is the attempt.
+# The step by which a job that may run only once has started.
 STARTED_STEP = "started"
-STARTS_AT_A_TIME = 32
+NOTES_AT_A_TIME = 32
 
 logger = logging.getLogger("raftdeck")
 
@@ -45,6 +46,9 @@ class Phase(IntEnum):
     GONE = auto()
 
 
+ONLY_ONCE = (Phase.STARTED_ONCE, Phase.ENDED_ONCE)
+
+
 class End(Enum):
     ACK = auto()
     FAIL = auto()
@@ -53,12 +57,20 @@ class End(Enum):
     RELEASE = auto()
 
 
+class Note(NamedTuple):
+    """What a worker tells the next ones about a job. It is a step, whose value is the present attempt."""
+
+    step: str
+    line: str = ""  # for the log of the job
+
+
 @dataclass(frozen=True)
 class Outcome:
     end: End
     result: bytes = b""
     error: str = ""
     delay_ms: int | None = None
+    note: Note | None = None
 
 
 DONE = Outcome(End.ACK)
@@ -66,7 +78,7 @@ RELEASED = Outcome(End.RELEASE)
 
 
 class Lease:
-    """A claimed job. Its holder sets `on_stop` and `on_settled`, which threads of the engine call."""
+    """A claimed job. Its holder sets `on_stop`, `on_settled` and `on_refused`, which threads of the engine call."""
 
     def __init__(self, job: wire.ClaimedJob, group_count: int, valid_until: float = math.inf) -> None:
         self.job = job
@@ -81,6 +93,7 @@ class Lease:
         self.is_lost = False
         self.on_stop: Callable[[], object] | None = None
         self.on_settled: Callable[[], object] | None = None
+        self.on_refused: Callable[[], object] | None = None  # The outcome came after the end of the lease.
 
     def may_start(self) -> bool:
         return self.phase < Phase.ENDED and not self.stop_reason and time.monotonic() < self.valid_until
@@ -97,22 +110,17 @@ class Lease:
         if on_stop := self.on_stop:
             on_stop()
 
-    def has_started_before(self) -> bool:
-        """Whether a job that may run only once has started in a worker that is lost."""
-        first_lost = self.job.attempt - self.job.lost_attempts
-        return any(step.name == STARTED_STEP and int(step.value) >= first_lost for step in self.job.steps)
+    def noted_in(self, step: str) -> int | None:
+        """Returns the last attempt in which a `Note` was made."""
+        return next((int(own.value) for own in self.job.steps if own.name == step and own.value.isdigit()), None)
 
+    def is_noted_since_last_outcome(self, step: str) -> bool:
+        attempt = self.noted_in(step)
+        return attempt is not None and attempt >= self.job.attempt - self.job.lost_attempts
 
-def are_kept_apart(one: wire.ClaimedJob, other: wire.ClaimedJob, spare_attempts: int) -> bool:
-    """Whether one of two jobs must be kept from the other, as in `shared/src/worker/suspects.rs`."""
-
-    def is_last_attempt(job: wire.ClaimedJob) -> bool:
-        return job.attempt + spare_attempts >= job.max_attempts
-
-    lesser, suspect = sorted((one, other), key=lambda job: job.lost_attempts)
-    if not lesser.lost_attempts:
-        return suspect.lost_attempts > 1 and is_last_attempt(lesser)
-    return suspect.lost_attempts > 1 or is_last_attempt(suspect) or is_last_attempt(lesser)
+    def has_crashed_in(self, attempt: int) -> bool:
+        """Whether a keeper saw its worker die while the job ran. Only the last two attempts are known."""
+        return self.noted_in(_crash_note(attempt).step) == attempt
 
 
 def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float) -> None:
@@ -126,12 +134,13 @@ def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float
                     lease.valid_until = sent_at + length
                 if (renewal.refused or renewal.cancel_requested) and lease.phase < Phase.ENDED:
                     lease.is_lost = bool(renewal.refused)
-                    lease.is_cancelled = renewal.cancel_requested
+                    lease.is_cancelled |= renewal.cancel_requested
                     lease.stop(renewal.refused or "the job is cancelled")
 
 
 def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIMEOUT) -> Iterator[list[Lease]]:
     """Yields the leases of each request that the cluster has decided. After an error, the rest can be sent again."""
+    _record(client, {lease: outcome.note for lease, outcome in outcomes.items() if outcome.note}, timeout)
     alike = defaultdict(list)
     for lease, outcome in outcomes.items():
         alike[outcome.end, outcome.delay_ms].append(lease)
@@ -143,29 +152,21 @@ def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIME
 
 
 def record_starts(client: Caller, leases: Iterable[Lease], timeout: float = TIMEOUT) -> None:
-    """For the jobs that may run only once. Each needs a request, so they go side by side and share commits."""
-
-    def record(lease: Lease) -> None:
-        step = wire.Step(name=STARTED_STEP, value=b"%d" % lease.job.attempt)
-        with suppress(Refused):  # The lease has ended.
-            client.call(wire.ReportRequest(lease=lease.ref, progress=wire.Progress(steps=[step])), timeout)
-
-    started = [lease for lease in leases if lease.phase in (Phase.STARTED_ONCE, Phase.ENDED_ONCE)]
-    if len(started) == 1:
-        record(started[0])
-    elif started:
-        with ThreadPoolExecutor(STARTS_AT_A_TIME, "raftdeck") as threads:
-            list(threads.map(record, started))
+    """For the jobs that may run only once."""
+    _record(client, {lease: Note(STARTED_STEP) for lease in leases if lease.phase in ONLY_ONCE}, timeout)
 
 
-def abandon(client: Caller, leases: list[Lease], timeout: float) -> None:
+def abandon(client: Caller, leases: list[Lease], timeout: float, has_crashed: bool) -> None:
     """Settles the jobs of a worker that has ended. Only those that it was running lose an attempt."""
     known = {Phase.RESERVED: RELEASED, Phase.RETURNED: RELEASED, Phase.COMPLETED: DONE}
+    interrupted = [lease for lease in leases if lease.phase not in known]
     with logged("give jobs back"):
         list(settle(client, {lease: known[lease.phase] for lease in leases if lease.phase in known}, timeout))
-        record_starts(client, leases, timeout)
-    # They expire instead of failing, so that the next worker knows them as suspects.
-    renew(client, [lease for lease in leases if lease.phase not in known], LEASE_MIN, timeout)
+        record_starts(client, interrupted, timeout)
+        if has_crashed:
+            _record(client, {lease: _crash_note(lease.job.attempt) for lease in interrupted}, timeout)
+    # They expire instead of failing, because no handler has given an outcome.
+    renew(client, interrupted, LEASE_MIN, timeout)
 
 
 def error_text(error: BaseException, traceback: str) -> str:
@@ -182,6 +183,29 @@ def logged(action: str) -> Iterator[None]:
         yield
     except Error as error:
         logger.warning("cannot %s: %s", action, error)
+
+
+def _crash_note(attempt: int) -> Note:
+    """A job has room for few steps, so two names take turns."""
+    return Note(f"raftdeck-crash-{attempt % 2}", f"its worker crashed in attempt {attempt}")
+
+
+def _record(client: Caller, notes: dict[Lease, Note], timeout: float) -> None:
+    """Each job needs a request, so they go side by side and share commits."""
+
+    def record(lease: Lease) -> None:
+        step, line = notes[lease]
+        steps = [wire.Step(name=step, value=b"%d" % lease.job.attempt)]
+        progress = wire.Progress(steps=steps, log=[line] if line else [])
+        with suppress(Refused):  # The lease has ended.
+            client.call(wire.ReportRequest(lease=lease.ref, progress=progress), timeout)
+
+    new = [lease for lease, note in notes.items() if lease.noted_in(note.step) != lease.job.attempt]
+    if len(new) == 1:
+        record(new[0])
+    elif new:
+        with ThreadPoolExecutor(NOTES_AT_A_TIME, "raftdeck") as threads:
+            list(threads.map(record, new))
 
 
 def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float) -> None:
@@ -207,8 +231,8 @@ def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float
     for lease, settled in zip(outcomes, reply.settled, strict=True):
         if settled.refused and not lease.stop_reason:
             logger.warning("cannot settle job %d: %s", lease.job.id, settled.refused)
-        if lease.on_settled and not settled.refused:
-            lease.on_settled()
+        if callback := lease.on_refused if settled.refused else lease.on_settled:
+            callback()
 
 
 def _request(outcomes: dict[Lease, Outcome]) -> Message:

@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import Any
 from urllib.parse import unquote
 
 from google.protobuf.message import DecodeError
@@ -15,6 +16,14 @@ from h2.exceptions import H2Error
 from h2.settings import SettingCodes
 
 CODES = {str(code.value[0]): code for code in Code}
+
+# A proxy that answers with one of these has not passed the request on, and would refuse it again.
+PROXY_REFUSALS = {
+    "401": Code.UNAUTHENTICATED,
+    "403": Code.PERMISSION_DENIED,
+    "404": Code.UNIMPLEMENTED,
+    "413": Code.OUT_OF_RANGE,
+}
 
 PREFIX_BYTES = 5  # of a message: a flag for compression, and its length
 WINDOW_BYTES = 16 << 20
@@ -30,6 +39,10 @@ class Failed(Exception):
         super().__init__(text)
         self.code = code
         self.headers = headers or {}
+        self.is_of_connection = False  # A working connection has ended, which says nothing about its node.
+
+    def is_refusal_of_proxy(self) -> bool:
+        return self.headers.get(":status") in PROXY_REFUSALS
 
 
 class NotSent(Failed):
@@ -89,12 +102,23 @@ class Rpc(Exchange):
 
     def status(self) -> Failed | None:
         if "grpc-status" not in self.headers:  # A proxy has answered.
-            return Failed(Code.UNAVAILABLE, f"expected gRPC, got the HTTP status {self.headers.get(':status')}")
+            status = self.headers.get(":status", "")
+            code = PROXY_REFUSALS.get(status, Code.UNAVAILABLE)
+            return Failed(code, f"expected gRPC, got the HTTP status {status}", self.headers)
         code = CODES.get(self.headers["grpc-status"], Code.UNKNOWN)
         return None if code == Code.OK else Failed(code, unquote(self.headers.get("grpc-message", "")), self.headers)
 
     def cancel(self) -> None:
         self._channel.reset(self)
+
+
+class DrainingH2(H2Connection):
+    """h2 accepts no frame after a GOAWAY, although the server still answers the streams that it has accepted."""
+
+    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[events.Event]]:
+        event = events.ConnectionTerminated()
+        event.last_stream_id = frame.last_stream_id
+        return [], [event]
 
 
 class Channel:
@@ -104,6 +128,7 @@ class Channel:
         self.identity = identity
         self.greeting = Exchange()  # ends when the node has shown that it is alive
         self.end_reason = ""
+        self.is_draining = False  # The server takes no new calls.
         self.sending: dict[int, Rpc] = {}
         self._rpcs: dict[int, Rpc] = {}
         self._target = [(":method", "POST"), (":scheme", "https" if has_tls else "http"), (":authority", authority)]
@@ -115,7 +140,7 @@ class Channel:
             validate_inbound_headers=False,
             normalize_inbound_headers=False,
         )
-        self._h2 = H2Connection(config)
+        self._h2 = DrainingH2(config)
         self._h2.initiate_connection()
         self._h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_BYTES})
         self._h2.increment_flow_control_window(WINDOW_BYTES)
@@ -123,6 +148,7 @@ class Channel:
     def has_room(self) -> bool:
         return (
             not self.end_reason
+            and not self.is_draining
             and len(self._rpcs) < self._h2.remote_settings.max_concurrent_streams
             and self._h2.highest_outbound_stream_id < STREAM_ID_MAX
         )
@@ -166,6 +192,12 @@ class Channel:
         while self._rpcs:
             self._rpcs.popitem()[1].end(Failed(Code.UNAVAILABLE, reason))
 
+    def _drain(self, last_accepted: int) -> None:
+        self.is_draining = True
+        for rpc in [rpc for rpc in self._rpcs.values() if rpc.id > last_accepted]:
+            self.reset(rpc)
+            rpc.end(NotSent("the node is closing the connection"))
+
     def _handle(self, event: events.Event) -> None:
         rpc = self._rpcs.get(getattr(event, "stream_id", 0))
         if isinstance(event, events.DataReceived):
@@ -175,7 +207,7 @@ class Channel:
         elif isinstance(event, events.RemoteSettingsChanged):
             self.greeting.end()
         elif isinstance(event, events.ConnectionTerminated):
-            self.end("the node has ended the connection")
+            self._drain(event.last_stream_id or 0)
         elif rpc is None:
             return
         elif isinstance(event, events.ResponseReceived | events.TrailersReceived):
@@ -188,4 +220,7 @@ class Channel:
             rpc.end(rpc.status())
         elif isinstance(event, events.StreamReset):
             self.reset(rpc)
-            rpc.end(Failed(Code.UNAVAILABLE, "the node has ended the call"))
+            if event.error_code == ErrorCodes.REFUSED_STREAM:
+                rpc.end(NotSent("the node takes no more calls"))
+            else:
+                rpc.end(Failed(Code.UNAVAILABLE, "the node has ended the call"))

@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
-from .plain_grpc import CODES, Channel, Exchange, Failed, Rpc
+from .plain_grpc import CODES, Channel, Exchange, Failed, NotSent, Rpc
 
 # The field of each request that travels on the stream, in a call and in its answer.
 FIELDS = {
@@ -63,7 +63,12 @@ class Stream:
             # The status of a stream that was open says nothing about its calls.
             code = Code.UNAVAILABLE if rpc.is_accepted else failure.code
             while self._pending:
-                self._pending.popitem()[1].end(Failed(code, str(failure), failure.headers))
+                own = (
+                    NotSent(str(failure))
+                    if isinstance(failure, NotSent)
+                    else Failed(code, str(failure), failure.headers)
+                )
+                self._pending.popitem()[1].end(own)
 
 
 def _answer(exchange: Exchange, answer: wire.Answer) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import ssl
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -63,6 +64,7 @@ class Transport:
         self._connections: dict[str, Connection] = {}
         self._opening: dict[str, threading.Lock] = {}
         self._loops: dict[asyncio.AbstractEventLoop, LoopState] = {}
+        self._turns: Counter[str] = Counter()  # Each selects the first of the addresses of a name.
         self.busy_threads: set[int] = set()
 
     def separate(self) -> "Transport":
@@ -73,6 +75,19 @@ class Transport:
             for address in list(connections):
                 if connection := connections.pop(address, None):
                     connection.close()
+
+    def reroute(self, address: str) -> Step:
+        """Lets the next attempt connect again, and begin with the next address of a name."""
+
+        def retire(connections: dict[str, Connection]) -> None:
+            self._turns[address] += 1
+            if connection := connections.get(address):
+                connection.retire()
+
+        async def retire_in_loop() -> None:
+            retire(self.of_loop().connections)
+
+        return Step(lambda: retire(self._connections), retire_in_loop, ())
 
     def of_loop(self) -> LoopState:
         loop = asyncio.get_running_loop()
@@ -87,9 +102,18 @@ class Transport:
         self, address: str, request: Message, group: int, headers: Headers, deadline: float, timeout: float
     ) -> Steps[Any]:
         """Returns the reply, or raises `Failed`. The node has `timeout` beyond the wait that the request names."""
-        method = METHODS[request.DESCRIPTOR.full_name]
         connect_by = min(time.monotonic() + timeout, deadline)
         connection = yield Step(self._connect, self._connect_async, (address, connect_by))
+        try:
+            return (yield from self._call(connection, request, group, headers, deadline, timeout))
+        except Failed as failure:
+            failure.is_of_connection = failure.code == Code.UNAVAILABLE and not connection.is_usable()
+            raise
+
+    def _call(
+        self, connection: Connection, request: Message, group: int, headers: Headers, deadline: float, timeout: float
+    ) -> Steps[Any]:
+        method = METHODS[request.DESCRIPTOR.full_name]
         timeout = min(timeout + wait_of(request), time_left(deadline))
 
         def start(connection: Connection) -> Exchange:
@@ -183,7 +207,7 @@ class Transport:
                     raise
 
     def _dial(self, address: str, proxy: str | None, timeout: float) -> Connection:
-        opened = sockets.connect(address, proxy, timeout)
+        opened = sockets.connect(address, proxy, timeout, self._turns[address])
         if self._tls:
             opened = self._tls.wrap_socket(opened, server_hostname=sockets.host_and_port(address)[0])
         return BlockingConnection(self._channel(address), opened)
@@ -191,8 +215,8 @@ class Transport:
     async def _dial_async(self, address: str, proxy: str | None, timeout: float) -> Connection:
         host, port = sockets.host_and_port(address)
         options: dict[str, Any] = {"ssl": self._tls, "server_hostname": host} if self._tls else {}
-        if proxy:
-            options["sock"] = await asyncio.to_thread(sockets.connect, address, proxy, timeout)
+        if proxy or not sockets.is_ip_address(host):
+            options["sock"] = await asyncio.to_thread(sockets.connect, address, proxy, timeout, self._turns[address])
         else:
             options.update(host=host, port=port)
         connection = AsyncConnection(self._channel(address))

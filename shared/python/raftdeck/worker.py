@@ -49,7 +49,8 @@ class Worker:
 
     `name` must be unique in the cluster. `labels` has the capacity of each label; 0 is no limit. A job is retried if
     its worker is silent for `lease` seconds. When the worker stops, running jobs have `grace` seconds to finish.
-    With `round_robin`, its queues take turns; otherwise the oldest job of all comes first.
+    With `round_robin`, its queues take turns; otherwise the oldest job of all comes first. With `isolate`, a job whose
+    lease has expired is isolated like one whose worker was seen to crash.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class Worker:
         lease: float = 10.0,
         grace: float = 25.0,
         round_robin: bool = False,
+        isolate: bool = False,
     ) -> None:
         if not 1 <= concurrency <= LEASES_MAX:
             raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
@@ -73,6 +75,7 @@ class Worker:
         self._labels = [wire.Label(name=label, capacity=capacity) for label, capacity in (labels or {}).items()]
         self._lease = lease
         self._grace = grace
+        self._isolate = isolate
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
         self._handlers: dict[str, Handler] = {}
         self._running: set[Job] = set()
@@ -134,6 +137,7 @@ class Worker:
             lease=self._lease,
             grace=grace,
             round_robin=self._order == Order.IN_TURN,
+            isolate=self._isolate,
         )
         copy._handlers = self._handlers
         return copy
@@ -173,6 +177,7 @@ class Worker:
             on_error=self._stops.put,
             labels=self._shown_labels,
             order=self._order,
+            isolate=self._isolate,
             if_stuck=IfStuck(STUCK_AFTER, kills=self._stops_if_stuck),
         )
 

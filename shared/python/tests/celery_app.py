@@ -5,8 +5,9 @@ import json
 import os
 import time
 
-from celery import Celery, current_task, group
+from celery import Celery, Task, current_task, group, signals
 from celery.exceptions import Reject
+from celery.worker.request import Request
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 from kombu.utils.imports import symbol_by_name
@@ -133,9 +134,11 @@ def fails_once(self):
 
 
 @app.task(bind=True)
-def sends_and_requeues(self):
+def sends_and_requeues(self, waits=False):
     sent = add.apply_async((1, 1), task_id=f"of-{self.request.id}")
     if not self.request.delivery_info["redelivered"]:
+        while waits and app.connection().transport.cluster.count("unfinished", query=f"unique:{sent.id}/*"):
+            time.sleep(0.05)
         raise Reject("again", requeue=True)
     return sent.id
 
@@ -143,3 +146,20 @@ def sends_and_requeues(self):
 @app.task
 def exits():
     raise SystemExit(3)
+
+
+class Answering(Task):
+    """Answers its messages without the pool, as extensions do that collect tasks."""
+
+    def Strategy(self, task, app, consumer):
+        def receive(message, *_, **__):
+            request = Request(message, app=app, task=task)
+            signals.task_received.send(sender=consumer, request=request)
+            getattr(message, request.args[0])()
+
+        return receive
+
+
+@app.task(base=Answering)
+def answered(method):
+    raise AssertionError("it never runs")

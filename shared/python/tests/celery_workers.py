@@ -6,10 +6,11 @@ import signal
 import subprocess
 import sys
 import tempfile
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from celery import Celery
+from local_cluster import until
 
 HERE = Path(__file__).resolve().parent
 
@@ -20,6 +21,7 @@ class Workers:
     def __init__(self, url, settings=None):
         self.settings = json.dumps(settings or {})
         self.url, self.processes = url, []
+        self.environment = {}
         self.folder = tempfile.TemporaryDirectory(prefix="raftdeck-celery-")
         self.file = Path(self.folder.name, "runs")
         self.file.touch()
@@ -33,10 +35,14 @@ class Workers:
         self.folder.cleanup()
 
     def start(self, *options):
-        environment = {"CELERY_BROKER_URL": self.url, "CELERY_RESULT_BACKEND": "raftdeck://", "RUNS": str(self.file)}
+        environment = {
+            "CELERY_BROKER_URL": self.url,
+            "CELERY_RESULT_BACKEND": backend_of(self.url),
+            "RUNS": str(self.file),
+        }
         command = [sys.executable, "-m", "celery", "-q", "-A", "celery_app", "worker", "-l", "warning", "-c", "2"]
         command += ["-n", f"w{len(self.processes)}@test", *options]
-        environment |= {**os.environ, "PYTHONWARNINGS": "ignore", "SETTINGS": self.settings}
+        environment |= {**os.environ, "PYTHONWARNINGS": "ignore", "SETTINGS": self.settings, **self.environment}
         self.processes.append(subprocess.Popen(command, cwd=HERE, env=environment, start_new_session=True))
         return self.processes[-1]
 
@@ -60,6 +66,20 @@ class Workers:
         self.file.with_suffix(".released").touch()
 
 
+class Application(Workers):
+    """Sends the tasks of `celery_app` by their names."""
+
+    def __init__(self, url, **settings):
+        super().__init__(url, settings)
+        self.app = other_app(url, **settings)
+
+    def task(self, name, *arguments, **options):
+        return self.app.signature(f"celery_app.{name}", arguments, **options)
+
+    def start(self, *options):
+        return super().start("-Q", "celery", "-c", "1", *options)
+
+
 def children(process, is_keeper):
     """Returns the ids of the keeper of a worker, or those of its pool."""
     found = []
@@ -72,6 +92,21 @@ def children(process, is_keeper):
 
 
 def other_app(url, **settings):
-    own = Celery(broker=url, backend="raftdeck://", set_as_current=False)
+    own = Celery(broker=url, backend=backend_of(url), set_as_current=False)
     own.conf.update(settings)
     return own
+
+
+def backend_of(url):
+    return "raftdeck://" if url.startswith("raftdeck:") else url
+
+
+@contextmanager
+def redis_socket(folder):
+    path = folder / "redis"
+    with subprocess.Popen(["redis-server", "--port", "0", "--unixsocket", path, "--save", ""], cwd=folder) as server:
+        try:
+            until(path.exists)
+            yield path
+        finally:
+            server.kill()

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use super::{
     NotConnected,
-    error::{ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent},
+    error::{ClientError, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent},
     routes::{Route, Routes},
 };
 use crate::wire::ProblemCause;
@@ -90,9 +90,30 @@ enum Verdict {
     Refused,
 }
 
+/// The HTTP status with which a proxy has answered in place of a node. Only the text of tonic has it.
+fn status_of_proxy(status: &Status) -> Option<u16> {
+    const WITHOUT_BODY: &str = "grpc-status header missing, mapped from HTTP status code ";
+    const WITH_BODY: &str = "while receiving response with status: ";
+    let text = status.message();
+    let of_page = || Some(text.strip_prefix("protocol error: ")?.split_once(WITH_BODY)?.1);
+    text.strip_prefix(WITHOUT_BODY).or_else(of_page)?.get(..3)?.parse().ok()
+}
+
+/// Whether a proxy has not passed the request on, and would refuse it again.
+fn is_refusal_of_proxy(status: &Status) -> bool {
+    matches!(status_of_proxy(status), Some(401 | 403 | 404 | 413))
+}
+
+/// Whether a redirect came through an address that is no member's own, such as that of a load balancer.
+fn is_indirect(address: &str, redirect: &Status) -> bool {
+    let members = redirect.metadata().get(MEMBERS_HEADER).and_then(|members| members.to_str().ok());
+    !members.unwrap_or_default().split([',', ' ']).any(|member| member == address)
+}
+
 impl Verdict {
     fn of(status: &Status, repeat: Repeat) -> Verdict {
         match status.code() {
+            _ if is_refusal_of_proxy(status) => Verdict::Refused,
             Code::FailedPrecondition => Verdict::NotLeader,
             // For an operation on jobs, another leader replaced its entry. A change of the cluster was decided against.
             Code::Aborted if repeat == Repeat::Allowed => Verdict::NotLeader,
@@ -126,9 +147,34 @@ pub(super) struct Requester {
     pub(super) routes: Routes,
     /// Gets a message about a long wait; only an interactive client has one.
     pub(super) on_wait: Option<fn(&str)>,
+    pub(super) listener: Option<Arc<dyn AttemptListener>>,
+}
+
+/// Learns of each attempt of a client. It is for the console, and no stable interface.
+#[doc(hidden)]
+pub trait AttemptListener: std::fmt::Debug + Send + Sync {
+    fn sent(&self, address: &str);
+
+    /// The client will try again if it has time left.
+    fn failed(&self, address: &str, error: &ClientError);
+}
+
+/// Returns the error of a call on jobs that is not sent again. It is for the command line, and no stable interface.
+#[doc(hidden)]
+#[must_use]
+pub fn error_of_attempt(status: &Status) -> ClientError {
+    match Verdict::of(status, Repeat::Allowed) {
+        Verdict::NotSent => ClientError::NotDone(describe(status)),
+        Verdict::Unknown => ClientError::Unknown(describe(status)),
+        Verdict::NotLeader | Verdict::Full | Verdict::Refused => ClientError::refused(status),
+    }
 }
 
 impl Requester {
+    pub(super) fn new(routes: Routes) -> Requester {
+        Requester { routes, on_wait: None, listener: None }
+    }
+
     /// Makes attempts until a node decides the request, or the time is up.
     pub(super) async fn attempt<Rep, Fut>(
         &self,
@@ -150,6 +196,9 @@ impl Requester {
             let address = Arc::clone(&route.address);
             let patience = attempts.patience.get(&address).copied().unwrap_or(attempt_max);
             let (limit, started) = (left.saturating_add(deadline.grace).min(patience), Instant::now());
+            if let Some(listener) = &self.listener {
+                listener.sent(&address);
+            }
             let status = match tokio::time::timeout(limit, make(route, limit)).await {
                 Ok(Ok(reply)) => {
                     self.routes.leads(&address);
@@ -163,6 +212,9 @@ impl Requester {
             }
             let earlier = attempts.last.clone();
             let pause = attempts.failed(&address, &status)?;
+            if let Some(listener) = &self.listener {
+                listener.failed(&address, &error_of_attempt(&status));
+            }
             // An attempt that the deadline has cut short says less than the one before it.
             if deadline.left() < PAUSE / 2 && is_undecided(&status) && !earlier.is_empty() {
                 attempts.last = earlier;
@@ -193,8 +245,8 @@ struct Attempts<'a> {
     refused_by: BTreeSet<Arc<str>>,
     /// The time limit for each node that has missed one.
     patience: BTreeMap<Arc<str>, Duration>,
-    /// The node that has named a leader in the last attempt.
-    named_by: Option<Arc<str>>,
+    /// The node that has named a leader in the last attempt, and whether its address may lead to another node next time.
+    named_by: Option<(Arc<str>, bool)>,
     /// Why no connection to a node can be made, unless it only does not run.
     obstacle: Option<String>,
     /// The last attempt: its node, and why it failed.
@@ -233,7 +285,7 @@ impl Attempts<'_> {
         let named_by = self.named_by.take();
         match Verdict::of(status, self.repeat) {
             Verdict::NotLeader if routes.follow(address, status) => {
-                self.named_by = Some(Arc::clone(address));
+                self.named_by = Some((Arc::clone(address), is_indirect(address, status)));
                 Ok(Duration::ZERO)
             }
             Verdict::NotLeader => Ok(PAUSE),
@@ -244,11 +296,13 @@ impl Attempts<'_> {
             Verdict::NotSent => {
                 routes.leave(address);
                 let cause = NotConnected::in_status(status).map(|failure| failure.cause);
-                if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort) {
-                    if named_by.is_some() || self.obstacle.is_none() {
-                        self.obstacle = Some(format!("{}; {}", self.last, cause.remedy()));
-                    }
-                    named_by.inspect(|named_by| routes.reconnect(named_by));
+                if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
+                    && (named_by.is_some() || self.obstacle.is_none())
+                {
+                    self.obstacle = Some(format!("{}; {}", self.last, cause.remedy()));
+                }
+                if let Some((balancer, true)) = named_by {
+                    routes.reconnect(&balancer);
                 }
                 self.refused_by.insert(Arc::clone(address));
                 self.fail_if_all_refuse()?;
@@ -256,6 +310,9 @@ impl Attempts<'_> {
             }
             Verdict::Unknown => {
                 routes.leave(address);
+                if status_of_proxy(status).is_some() {
+                    routes.reconnect(address);
+                }
                 self.maybe_done = true;
                 match self.repeat {
                     Repeat::Allowed => Ok(PAUSE),
@@ -264,7 +321,9 @@ impl Attempts<'_> {
             }
             // The node has not looked at the session, so it says nothing about the earlier attempt.
             Verdict::Refused
-                if self.maybe_done && matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) =>
+                if self.maybe_done
+                    && (matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+                        || is_refusal_of_proxy(status)) =>
             {
                 Err(Failed::Final(ClientError::Unknown(format!(
                     "an attempt got no reply, and the next was refused by {}",

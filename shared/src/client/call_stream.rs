@@ -48,7 +48,7 @@ struct Asked {
 pub(super) enum Content {
     Own(call::Request),
     /// An operation that a node passes on for this caller.
-    Forwarded(call::Request, Origin),
+    Forwarded(call::Request, Box<Origin>),
     /// A read that a node passes on.
     Read(wire::ForwardRequest),
 }
@@ -138,7 +138,7 @@ impl Pending {
         let request = match content {
             Content::Own(request) => Some(request),
             Content::Forwarded(request, origin) => {
-                frame.origins.push(origin);
+                frame.origins.push(*origin);
                 Some(request)
             }
             Content::Read(read) => {
@@ -183,17 +183,34 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
         }
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
-        // Before the stream is opened: a node may accept it only when it has read the first frame.
-        let _ = frames.try_send(gather(first, &mut waiting, &mut pending));
+        let frame = gather(first, &mut waiting, &mut pending);
         let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
         let opened = match whose {
             Whose::Own => {
+                // Before the stream is opened: a node may accept it only when it has read the first frame.
+                let _ = frames.try_send(frame);
                 jobs(channel)
                     .calls(outgoing.map(|frame| wire::CallFrame { calls: frame.calls, refused: Vec::new() }))
                     .await
             }
+            // These calls may have no session, and the connection may be one that a stopping node is closing. So they wait until
+            // the stream is open, and a failure before that has done nothing.
             Whose::Forwarded => {
-                GroupsClient::new(channel).max_decoding_message_size(FORWARD_BYTES_MAX).forward_calls(outgoing).await
+                let _ = frames.try_send(wire::ForwardFrame::default());
+                match GroupsClient::new(channel)
+                    .max_decoding_message_size(FORWARD_BYTES_MAX)
+                    .forward_calls(outgoing)
+                    .await
+                {
+                    Ok(answers) => {
+                        let _ = frames.try_send(frame);
+                        Ok(answers)
+                    }
+                    Err(status) if status.source().is_some() && !super::never_sent(&status) => {
+                        Err(Status::failed_precondition("the connection was lost before the call was sent"))
+                    }
+                    Err(status) => Err(status),
+                }
             }
         };
         let status = match opened {

@@ -26,7 +26,7 @@ impl Client {
     /// Returns a client with connections of its own, for a node of a cluster with so many groups.
     #[must_use]
     pub fn for_node(&self, groups: usize) -> Client {
-        let requester = Requester { routes: self.requester.routes.unconnected(), on_wait: None };
+        let requester = Requester::new(self.requester.routes.unconnected());
         requester.routes.set_group_count(groups);
         Client { requester, sessions: Sessions::default(), router: Some(Router::default()), origin: None }
     }
@@ -55,29 +55,39 @@ impl Client {
         within: Duration,
         grace: Duration,
     ) -> Result<Rep, ClientError> {
-        let request = self.forward_request(method, message);
+        decode_reply(self.forward_alone(&self.forward_request(method, message), within, grace).await?)
+    }
+
+    /// As [`Client::forward`], for a request that is complete.
+    #[doc(hidden)]
+    pub async fn forward_alone(
+        &self,
+        request: &ForwardRequest,
+        within: Duration,
+        grace: Duration,
+    ) -> Result<Bytes, ClientError> {
         let attempt = |route: Route, limit| {
             let request = self.request(request.clone(), limit);
             let mut client = GroupsClient::new(route.channel).max_decoding_message_size(FORWARD_BYTES_MAX);
             async move { client.forward(request).await.map(Response::into_inner) }
         };
-        let repeat = if method == Method::Call { Repeat::Forbidden } else { Repeat::Allowed };
+        let repeat =
+            if request.method() == Method::Call && !request.predict { Repeat::Forbidden } else { Repeat::Allowed };
         let reply =
             self.requester.attempt(Deadline::after(within).with_grace(grace), within + grace, repeat, attempt).await?;
-        decode_reply(reply.message)
+        Ok(reply.message)
     }
 
-    /// As [`Client::forward`], for a read with a small request and reply. It travels on the stream that all callers share.
+    /// As [`Client::forward_alone`], for a read with a small request and reply. It travels on the stream that all callers share.
     #[doc(hidden)]
-    pub async fn forward_read<Rep: Message + Default>(
+    pub async fn forward_read(
         &self,
-        method: Method,
-        message: &impl Message,
+        request: &ForwardRequest,
         within: Duration,
         grace: Duration,
-    ) -> Result<Rep, ClientError> {
+    ) -> Result<Bytes, ClientError> {
         let attempt = |route: Route, _| async move {
-            let read = Content::Read(self.forward_request(method, message));
+            let read = Content::Read(request.clone());
             match route.forwarded.send(self.requester.routes.group, read).await? {
                 Outcome::Keys(answer) => Ok(answer.reply),
                 Outcome::Failure(failure) => Err(calls::status(failure)),
@@ -88,9 +98,9 @@ impl Client {
         match self.requester.attempt(deadline, within + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
             // The leader may run a release whose stream takes no reads. If it is far away, its refusal has used up the deadline.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => {
-                Box::pin(self.forward(method, message, within, grace)).await
+                Box::pin(self.forward_alone(request, within, grace)).await
             }
-            reply => decode_reply(reply?),
+            reply => reply,
         }
     }
 
@@ -101,6 +111,7 @@ impl Client {
             method: method.into(),
             message: message.encode_to_vec().into(),
             call: 0,
+            predict: false,
         }
     }
 
@@ -116,7 +127,7 @@ impl Client {
         is_not_done: fn(&Status) -> bool,
     ) -> Result<Result<Outcome, Status>, ClientError> {
         let attempt = |route: Route, _| async move {
-            let origin = self.origin.as_deref().cloned().unwrap_or_default();
+            let origin = Box::new(self.origin.as_deref().cloned().unwrap_or_default());
             match route.forwarded.send(self.requester.routes.group, Content::Forwarded(request.clone(), origin)).await?
             {
                 Outcome::Failure(failure) => match calls::status(failure) {

@@ -60,6 +60,8 @@ mod sessions;
 mod shares;
 mod token;
 
+#[doc(hidden)]
+pub use self::attempts::{AttemptListener, error_of_attempt};
 pub use self::{
     bulk::{BulkAction, BulkError},
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
@@ -130,7 +132,7 @@ impl Client {
     ) -> Result<Client, ClientError> {
         let routes = Routes::new(addresses.into_iter().collect(), credentials)?;
         Ok(Client {
-            requester: Requester { routes, on_wait: None },
+            requester: Requester::new(routes),
             sessions: Sessions::default(),
             router: Some(Router::default()),
             origin: None,
@@ -144,10 +146,21 @@ impl Client {
         Client { requester: Requester { on_wait: Some(on_wait), ..self.requester }, ..self }
     }
 
+    /// Reports each attempt. It is for the console, and no stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_listener(self, listener: Arc<dyn AttemptListener>) -> Client {
+        Client { requester: Requester { listener: Some(listener), ..self.requester }, ..self }
+    }
+
     /// Returns a client that sends all its calls to one Raft group, over the connections of this one.
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Client {
-        let requester = Requester { routes: self.requester.routes.in_group(group), on_wait: self.requester.on_wait };
+        let requester = Requester {
+            routes: self.requester.routes.in_group(group),
+            on_wait: self.requester.on_wait,
+            listener: self.requester.listener.clone(),
+        };
         Client { requester, sessions: Sessions::default(), router: None, origin: self.origin.clone() }
     }
 
@@ -172,6 +185,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn submit(&self, job: wire::NewJob, within: Duration) -> Result<wire::Submitted, ClientError> {
         let reply = self.call(wire::SubmitRequest { job: Some(job), session: None }, within).await?;
+        warn_of_expiry(reply.job.as_slice());
         reply.job.ok_or_else(|| ClientError::Unknown("the node replied without a job".into()))
     }
 
@@ -184,7 +198,9 @@ impl Client {
         jobs: Vec<wire::NewJob>,
         within: Duration,
     ) -> Result<Vec<wire::Submitted>, ClientError> {
-        Ok(self.call(wire::SubmitBulkRequest { jobs, session: None }, within).await?.jobs)
+        let reply = self.call(wire::SubmitBulkRequest { jobs, session: None }, within).await?;
+        warn_of_expiry(&reply.jobs);
+        Ok(reply.jobs)
     }
 
     /// Renews leases.
@@ -373,4 +389,10 @@ impl Client {
 
 fn first(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {
     settled.into_iter().next().ok_or_else(|| ClientError::Unknown("the node replied without an outcome".into()))
+}
+
+fn warn_of_expiry(jobs: &[wire::Submitted]) {
+    if let Some(warning) = jobs.iter().find_map(wire::Submitted::warning) {
+        tracing::warn!("{warning}");
+    }
 }

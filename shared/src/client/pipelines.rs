@@ -1,6 +1,6 @@
 //! Resumes a pipeline: retries the jobs that the failure of another one has cancelled.
 //!
-//! The walk over the dependents exists only here. A node runs it for all clients.
+//! A node does that with an index. The walk in this file lists all cancelled jobs, and is only for clusters with an earlier release.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,10 +20,14 @@ use crate::{
 /// Most retries that are in flight at a time.
 const PARALLEL: usize = 32;
 
-/// The names under which jobs wait for a job: its own, and that of its batch.
-fn names(job: &wire::Job) -> Vec<String> {
-    let batch = (!job.batch.is_empty()).then(|| format!("batch {} of queue {}", job.batch, job.queue));
-    [format!("job {}", job.id)].into_iter().chain(batch).collect()
+impl wire::Job {
+    /// The names under which jobs wait for this one, as in `waits_for`: its own, and that of its batch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaited_as(&self) -> Vec<String> {
+        let batch = (!self.batch.is_empty()).then(|| format!("batch {} of queue {}", self.batch, self.queue));
+        [format!("job {}", self.id)].into_iter().chain(batch).collect()
+    }
 }
 
 /// What a retry of dependents has done.
@@ -35,7 +39,55 @@ pub struct Revived {
     pub refused: BTreeMap<JobId, String>,
 }
 
+impl Revived {
+    fn of(reply: wire::BulkReply) -> Revived {
+        Revived {
+            retried: reply.dependents.into_iter().map(JobId).collect(),
+            refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect(),
+        }
+    }
+}
+
+impl wire::RetryReply {
+    /// Whether the job has not failed, or no longer has, so that its dependents can be retried.
+    #[must_use]
+    pub fn frees_dependents(&self) -> bool {
+        self.refused.is_empty() || matches!(self.state(), wire::JobState::Running | wire::JobState::Completed)
+    }
+}
+
 impl Client {
+    /// Retries a job, and then its dependents as [`Client::retry_dependents`] does, with one request.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. Some may have been retried, and the call can be repeated.
+    pub async fn retry_with_dependents(
+        &self,
+        request: wire::RetryRequest,
+        within: Duration,
+    ) -> Result<(wire::RetryReply, Revived), ClientError> {
+        let begin = |mut service: BulkActionsClient<Channel>| async move {
+            let retry = Some(request);
+            service.retry_dependents(wire::RetryDependentsRequest { parents: Vec::new(), progress: true, retry }).await
+        };
+        let mut reply = match self.follow_action(begin, within, |_| ()).await {
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => wire::BulkReply::default(),
+            reply => reply?,
+        };
+        if let Some(own) = reply.retry.take() {
+            return Ok((own, Revived::of(reply)));
+        }
+        // The node runs an earlier release, and has done nothing.
+        let own = self.call(wire::RetryRequest { keep_waiting: true, ..request }, within).await?;
+        if !own.frees_dependents() {
+            return Ok((own, Revived::default()));
+        }
+        match self.retry_dependents(&[JobId(request.id)], within).await {
+            Ok(revived) => Ok((own, revived)),
+            Err(error) => Err(ClientError::Unknown(format!("it was retried, but not all its dependents: {error}"))),
+        }
+    }
+
     /// Retries the jobs that were cancelled because these jobs had failed, then their dependents, and so on. Each waits for its parents
     /// again; one that still has a failed parent stays cancelled. For a user with limited queues, only those queues are
     /// searched. `within` limits how long the node may be silent.
@@ -45,13 +97,10 @@ impl Client {
     pub async fn retry_dependents(&self, parents: &[JobId], within: Duration) -> Result<Revived, ClientError> {
         let begin = |mut service: BulkActionsClient<Channel>| async move {
             let parents = parents.iter().map(|id| id.0).collect();
-            service.retry_dependents(wire::RetryDependentsRequest { parents, progress: true }).await
+            service.retry_dependents(wire::RetryDependentsRequest { parents, progress: true, retry: None }).await
         };
         match self.follow_action(begin, within, |_| ()).await {
-            Ok(reply) => Ok(Revived {
-                retried: reply.dependents.into_iter().map(JobId).collect(),
-                refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect(),
-            }),
+            Ok(reply) => Ok(Revived::of(reply)),
             // The node runs an earlier release.
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
                 self.retry_dependents_with(parents, within, |retry| self.call(retry, within)).await
@@ -96,7 +145,7 @@ impl Client {
                 let is_blocked = job.state() == wire::JobState::Blocked;
                 if is_blocked || !job.cancelled_by.is_empty() {
                     job.waits_for.iter().for_each(|name| waiting.entry(name.clone()).or_default().push(job.id));
-                    own_names.insert(job.id, (is_blocked, names(&job)));
+                    own_names.insert(job.id, (is_blocked, job.awaited_as()));
                 }
             }
             requests.extend(page.more.then_some((group, wire::ListRequest { before_id: page.next_before, ..request })));
@@ -104,7 +153,7 @@ impl Client {
         let mut level = BTreeSet::from_iter(parents.iter().map(|id| format!("job {id}")));
         if waiting.keys().any(|name| name.starts_with("batch ")) {
             for id in parents {
-                level.extend(self.get(*id, 0, within).await?.job.iter().flat_map(names));
+                level.extend(self.get(*id, 0, within).await?.job.iter().flat_map(wire::Job::awaited_as));
             }
         }
         let mut revived = Revived::default();

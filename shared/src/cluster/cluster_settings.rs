@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterFile, JobSettings, KeySettings, RetentionScope};
+use super::{ClusterFile, JobSettings, KeySettings, QueueSettings, RetentionScope};
 
 /// The part of a cluster file that `config apply` puts into the log. The log has it as TOML, so a new field needs a default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,34 @@ pub struct SettingDifference {
     pub setting: String,
     pub cluster: String,
     pub file: String,
+}
+
+/// See [`ClusterSettings::agreed`].
+struct Vote<'a> {
+    files: &'a [&'a ClusterSettings],
+    majority: usize,
+    current: Option<&'a ClusterSettings>,
+}
+
+impl Vote<'_> {
+    fn decided<T: PartialEq>(&self, value_of: impl Fn(&ClusterSettings) -> T) -> Option<T> {
+        let values = || self.files.iter().map(|file| value_of(file));
+        let of_majority = values().find(|value| values().filter(|other| other == value).count() >= self.majority);
+        of_majority.or_else(|| self.current.map(&value_of))
+    }
+
+    fn on<T: Ord>(&self, value_of: fn(&ClusterSettings) -> T) -> T {
+        let largest = || self.files.iter().map(|file| value_of(file)).max();
+        self.decided(value_of).or_else(largest).expect("a majority is not empty")
+    }
+}
+
+impl JobSettings {
+    /// The number of jobs and of days that a queue has or inherits.
+    fn of_queue(&self, name: &str) -> (u64, u32) {
+        let own = self.queues.get(name).copied().unwrap_or_default();
+        (own.keep_finished.unwrap_or(self.keep_finished), own.keep_finished_days.unwrap_or(self.keep_finished_days))
+    }
 }
 
 impl ClusterSettings {
@@ -101,13 +129,55 @@ impl ClusterSettings {
             ("groups.replace_after_s", groups.replace_after_s.to_string()),
         ];
         let mut values = BTreeMap::from(general.map(|(name, value)| (name.to_owned(), value)));
-        for (name, queue) in &jobs.queues {
-            let count = queue.keep_finished.unwrap_or(jobs.keep_finished);
-            let days = queue.keep_finished_days.unwrap_or(jobs.keep_finished_days);
+        for name in jobs.queues.keys() {
+            let (count, days) = jobs.of_queue(name);
             values.insert(format!("jobs.queues.{name}.keep_finished"), count.to_string());
             values.insert(format!("jobs.queues.{name}.keep_finished_days"), days.to_string());
         }
         values
+    }
+
+    /// Chooses for each setting the value that a majority of so many `voters` has in its file. Without such a value, the `current` one
+    /// stays; without that, the one that keeps the most applies. Returns `None` if `files` are no majority.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agreed(
+        files: &[&ClusterSettings],
+        voters: usize,
+        current: Option<&ClusterSettings>,
+    ) -> Option<ClusterSettings> {
+        let vote = Vote { files, majority: voters / 2 + 1, current };
+        if files.len() < vote.majority {
+            return None;
+        }
+        let mut queues = BTreeMap::new();
+        for name in BTreeSet::from_iter(files.iter().copied().chain(current).flat_map(|file| file.jobs.queues.keys())) {
+            let rule = |file: &ClusterSettings| file.jobs.queues.get(name).copied();
+            let most_generous = || {
+                Some(QueueSettings {
+                    keep_finished: files.iter().map(|file| file.jobs.of_queue(name).0).max(),
+                    keep_finished_days: files.iter().map(|file| file.jobs.of_queue(name).1).max(),
+                })
+            };
+            if let Some(rule) = vote.decided(rule).unwrap_or_else(most_generous) {
+                queues.insert(name.clone(), rule);
+            }
+        }
+        Some(ClusterSettings {
+            jobs: JobSettings {
+                keep_finished: vote.on(|file| file.jobs.keep_finished),
+                keep_finished_per: vote.decided(ClusterSettings::retention_scope).or(Some(RetentionScope::Group)),
+                keep_finished_days: vote.on(|file| file.jobs.keep_finished_days),
+                queues,
+            },
+            keys: Keys {
+                keep_changes: vote.on(|file| file.keys.keep_changes),
+                keep_for_s: vote.on(|file| file.keys.keep_for_s),
+                store_mb: vote.on(|file| file.keys.store_mb),
+                celery_percent: vote.on(|file| file.keys.celery_percent),
+            },
+            groups: Groups { replace_after_s: vote.on(|file| file.groups.replace_after_s) },
+        })
     }
 
     /// Compares the settings of the cluster with those of a file.

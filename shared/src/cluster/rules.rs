@@ -128,7 +128,8 @@ impl ClusterFile {
     }
 
     fn check_settings(&self, mistakes: &mut Mistakes<'_>) {
-        let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, always_wait: _ } = self.timing;
+        let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, always_wait: _, message_delay_ms } =
+            self.timing;
         if tick_ms == 0 || heartbeat_ms < tick_ms {
             mistakes.add(
                 &["timing"],
@@ -146,6 +147,15 @@ impl ClusterFile {
                 false => &["election_min_ms", "heartbeat_ms"],
             };
             mistakes.add(&["timing"], suspects, message);
+        }
+        // An election takes two round trips.
+        let delay_max_ms = election_min_ms / 4;
+        if message_delay_ms > delay_max_ms {
+            mistakes.add(
+                &["timing"],
+                &["message_delay_ms"],
+                format!("timing: message_delay_ms is {message_delay_ms}, the limit is {delay_max_ms} (a quarter of election_min_ms)"),
+            );
         }
         if self.log.keep_entries == 0 {
             mistakes.add(

@@ -28,22 +28,36 @@ pub struct Timing {
     /// Followers wait for their election timeout even if the leader's process has ended. Otherwise they ask for votes soon.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub always_wait: bool,
+    /// Every message to another node takes so much longer, so that one can watch it travel. The default is 0.
+    #[serde(deserialize_with = "super::units::ms", skip_serializing_if = "is_zero")]
+    pub message_delay_ms: u64,
+}
+
+fn is_zero(ms: &u64) -> bool {
+    *ms == 0
 }
 
 impl Default for Timing {
     fn default() -> Self {
-        Timing { tick_ms: 10, heartbeat_ms: 50, election_min_ms: 300, election_max_ms: 600, always_wait: false }
+        Timing {
+            tick_ms: 10,
+            heartbeat_ms: 50,
+            election_min_ms: 300,
+            election_max_ms: 600,
+            always_wait: false,
+            message_delay_ms: 0,
+        }
     }
 }
 
 impl Timing {
     /// Stretches a time limit that suits the default timing, by as much as the election timeout is longer. A cluster that always
-    /// waits is slow for a demonstration, not because of its network.
+    /// waits is slow for a demonstration, not because of its network. Delayed messages add two round trips.
     #[must_use]
     pub fn stretch(&self, limit: Duration) -> Duration {
         let default_ms = Timing::default().election_max_ms;
         let ms = if self.always_wait { default_ms } else { self.election_max_ms.clamp(default_ms, 1000 * default_ms) };
-        limit * ms as u32 / default_ms as u32
+        limit * ms as u32 / default_ms as u32 + Duration::from_millis(self.message_delay_ms.saturating_mul(4))
     }
 
     /// Classroom speed: an election takes seconds, so that one can watch it.
@@ -56,6 +70,12 @@ impl Timing {
             always_wait: true,
             ..Timing::default()
         }
+    }
+
+    /// The timers of [`Timing::slow`], and slow messages as well. A heartbeat is answered before the next one leaves.
+    #[must_use]
+    pub fn slow_motion() -> Timing {
+        Timing { heartbeat_ms: 900, message_delay_ms: 400, ..Timing::slow() }
     }
 }
 

@@ -9,6 +9,7 @@ mod schema;
 mod tests;
 
 use raftdeck_types::{
+    Subject,
     limits::{BULK_JOBS_MAX, LABELS_MAX, LEASES_MAX, LOG_LINES_MAX, NAMES_MAX, OPTIONS_MAX, STEPS_MAX},
     validation::{Invalid, at_most},
 };
@@ -31,16 +32,16 @@ pub fn check_list(field: &str, items: usize) -> Result<(), Invalid> {
         return Ok(());
     }
     match field {
-        "jobs" => at_most("bulk", items, BULK_JOBS_MAX, " jobs"),
-        "ids" => at_most("list of ids", items, BULK_JOBS_MAX, " ids"),
-        "after" | "events" => at_most("number of conditions of a job", items, OPTIONS_MAX, ""),
-        "needs" | "labels" => at_most("list of labels", items, LABELS_MAX, " labels"),
-        "queues" => at_most("list of queues", items, NAMES_MAX, " names"),
-        "handlers" => at_most("list of handlers", items, NAMES_MAX, " names"),
-        "leases" | "acks" | "failures" => at_most("list of leases", items, LEASES_MAX, " leases"),
-        "steps" => at_most("number of steps", items, STEPS_MAX, ""),
-        "log" => at_most("log", items, LOG_LINES_MAX, " lines"),
-        "calls" => at_most("frame", items, CALLS_MAX, " calls"),
+        "jobs" => at_most(Subject::Bulk, items, BULK_JOBS_MAX, " jobs"),
+        "ids" => at_most(Subject::ListOfIds, items, BULK_JOBS_MAX, " ids"),
+        "after" | "events" => at_most(Subject::NumberOfConditionsOfJob, items, OPTIONS_MAX, ""),
+        "needs" | "labels" => at_most(Subject::ListOfLabels, items, LABELS_MAX, " labels"),
+        "queues" => at_most(Subject::ListOfQueues, items, NAMES_MAX, " names"),
+        "handlers" => at_most(Subject::ListOfHandlers, items, NAMES_MAX, " names"),
+        "leases" | "acks" | "failures" => at_most(Subject::ListOfLeases, items, LEASES_MAX, " leases"),
+        "steps" => at_most(Subject::NumberOfSteps, items, STEPS_MAX, ""),
+        "log" => at_most(Subject::Log, items, LOG_LINES_MAX, " lines"),
+        "calls" => at_most(Subject::Frame, items, CALLS_MAX, " calls"),
         _ => Ok(()),
     }
 }

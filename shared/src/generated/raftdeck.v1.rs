@@ -84,6 +84,9 @@ pub struct ChangeUserReply {
     pub token: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub created: ::core::option::Option<TokenInfo>,
+    /// these members may not know of the change yet
+    #[prost(string, repeated, tag = "70")]
+    pub unconfirmed_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod access_client {
@@ -696,6 +699,9 @@ pub struct RetryDependentsRequest {
     pub parents: ::prost::alloc::vec::Vec<u64>,
     #[prost(bool, tag = "2")]
     pub progress: bool,
+    /// a further parent, which is retried first; `keep_waiting` is implied, and a session is ignored
+    #[prost(message, optional, tag = "70")]
+    pub retry: ::core::option::Option<RetryRequest>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BulkReply {
@@ -725,6 +731,9 @@ pub struct BulkReply {
     /// the time from which the ages of the query counted
     #[prost(uint64, tag = "8")]
     pub started_at_ms: u64,
+    /// for `RetryDependentsRequest.retry`; a node of release 0.4.0 ignores that, and sends none
+    #[prost(message, optional, tag = "70")]
+    pub retry: ::core::option::Option<RetryReply>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallFrame {
@@ -894,6 +903,9 @@ pub struct KeysRequest {
     /// its note for the audit log, if it has one; likewise
     #[prost(bytes = "bytes", tag = "70")]
     pub audit: ::prost::bytes::Bytes,
+    /// the `Origin` of its caller, if it has one
+    #[prost(bytes = "bytes", tag = "71")]
+    pub origin: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeysReply {
@@ -1063,6 +1075,9 @@ pub struct Submitted {
     /// the idempotency key was known, or another job has the unique key: this is that job
     #[prost(bool, tag = "4")]
     pub duplicate: bool,
+    /// a warning: `expires_ms` ends before the job may start, so it will be discarded without an attempt
+    #[prost(bool, tag = "70")]
+    pub expires_before_due: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClaimRequest {
@@ -1695,6 +1710,9 @@ pub struct QueueLimits {
     /// jobs that wait; beyond them, submits get RESOURCE_EXHAUSTED
     #[prost(uint32, optional, tag = "6")]
     pub waiting: ::core::option::Option<u32>,
+    /// a longer wait for a worker is a problem; absent: 5 minutes, 0: no limit
+    #[prost(uint64, optional, tag = "7")]
+    pub max_wait_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rate {
@@ -4780,6 +4798,9 @@ pub struct ForwardRequest {
     /// in a `ForwardFrame`: the number of its call
     #[prost(uint64, tag = "70")]
     pub call: u64,
+    /// with `METHOD_CALL`: do not execute it, and answer with its `Prospect`
+    #[prost(bool, tag = "71")]
+    pub predict: bool,
 }
 /// Nested message and enum types in `ForwardRequest`.
 pub mod forward_request {
@@ -4808,7 +4829,7 @@ pub mod forward_request {
         Limits = 5,
         Workers = 6,
         Schedules = 7,
-        /// see node/src/api/jobs/across/inquiry.rs
+        /// see node/protocol/src/host.rs
         Inquiry = 8,
     }
     impl Method {
@@ -4853,7 +4874,8 @@ pub struct ForwardReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub message: ::prost::bytes::Bytes,
 }
-/// The caller of a forwarded request, as the first node has authenticated it.
+/// The caller of a forwarded request. The leader looks its rights up by the user and the proof. The roles, queues and prefixes are
+/// what the first node has found; only a leader of release 0.4.0 or earlier goes by them.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4873,6 +4895,20 @@ pub struct Origin {
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "71")]
     pub key_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the proof: this, or the next
+    #[prost(bytes = "bytes", tag = "72")]
+    pub token_hash: ::prost::bytes::Bytes,
+    #[prost(string, tag = "73")]
+    pub certified_role: ::prost::alloc::string::String,
+    /// instead of `user`: the name in a certificate of one of `tls.etcd_authorities`
+    #[prost(string, tag = "74")]
+    pub foreign_name: ::prost::alloc::string::String,
+    /// the entry of group 1 as of which the first node knew the users
+    #[prost(uint64, tag = "75")]
+    pub users_index: u64,
+    /// the first node
+    #[prost(uint64, tag = "76")]
+    pub node: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -5024,6 +5060,9 @@ pub struct GroupStatus {
     /// as `QueueStatus.counts`, of all its queues; empty from releases before 0.3.0
     #[prost(uint64, repeated, tag = "17")]
     pub job_counts: ::prost::alloc::vec::Vec<u64>,
+    /// with `damaged`: it has its log and votes, but waits for a snapshot
+    #[prost(bool, tag = "18")]
+    pub lacks_state: bool,
     /// The node's copy of the placement table; empty until group 1 has had a leader.
     #[prost(uint64, tag = "20")]
     pub epoch: u64,
@@ -5040,6 +5079,11 @@ pub struct GroupStatus {
     pub joining: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "31")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
+    /// As in `NodeStatus`.
+    #[prost(uint64, repeated, tag = "32")]
+    pub stalled_nodes: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "33")]
+    pub commit_stalled_ms: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5793,6 +5837,9 @@ pub struct NodeConfig {
     /// of the settings that it has from the log
     #[prost(uint64, tag = "3")]
     pub version: u64,
+    /// the same for the settings on which the files have agreed
+    #[prost(uint64, tag = "70")]
+    pub agreed_version: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HelloReply {
@@ -6033,6 +6080,9 @@ pub struct AppendRejection {
     /// the term of that entry in the follower's log
     #[prost(uint64, tag = "3")]
     pub hint_term: u64,
+    /// if not 0, the follower takes only a snapshot, as of this entry or a later one
+    #[prost(uint64, tag = "4")]
+    pub wants_snapshot: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatRequest {
@@ -7020,6 +7070,60 @@ pub struct PeerDisconnected {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
+/// A Raft message that a node has sent, without its payload.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SentMessage {
+    /// hybrid, as in `Observation`
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(uint32, tag = "2")]
+    pub logical: u32,
+    #[prost(uint64, tag = "3")]
+    pub from: u64,
+    #[prost(uint64, tag = "4")]
+    pub to: u64,
+    #[prost(uint64, tag = "5")]
+    pub group: u64,
+    /// of a vote or its request: the term of the election
+    #[prost(uint64, tag = "6")]
+    pub term: u64,
+    #[prost(uint64, tag = "7")]
+    pub message_id: u64,
+    #[prost(enumeration = "MessageKind", tag = "8")]
+    pub kind: i32,
+    /// see `MessageKind`
+    #[prost(uint64, tag = "9")]
+    pub index: u64,
+    /// of an append
+    #[prost(uint32, tag = "10")]
+    pub entries: u32,
+    /// of a vote; none: granted
+    #[prost(enumeration = "VoteRefusal", tag = "11")]
+    pub refusal: i32,
+    /// as in `VoteCast`
+    #[prost(uint64, tag = "12")]
+    pub refused_for: u64,
+    /// by `timing.message_delay_ms` and by a fault of the link
+    #[prost(uint32, tag = "13")]
+    pub delay_ms: u32,
+    /// the sender has dropped it: by a fault, or for lack of a connection
+    #[prost(bool, tag = "14")]
+    pub lost: bool,
+}
+/// What a log entry is for. It has no data of users.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntrySummary {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(enumeration = "EntryPurpose", tag = "3")]
+    pub purpose: i32,
+}
 /// The kinds of release 0.1.0, and the fields of `Observation` that each uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7352,6 +7456,133 @@ impl MessageError {
         }
     }
 }
+/// Each comment says what `SentMessage.index` is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageKind {
+    Unspecified = 0,
+    /// the candidate's last entry
+    PreVoteRequest = 1,
+    PreVote = 2,
+    /// the candidate's last entry
+    VoteRequest = 3,
+    Vote = 4,
+    /// its last entry; without entries, the one that both logs should have
+    Append = 5,
+    /// the last entry that is on the follower's disk
+    AppendAccepted = 6,
+    /// the entry at which the logs differ
+    AppendRejected = 7,
+    /// the commit index
+    Heartbeat = 8,
+    HeartbeatReply = 9,
+    TimeoutNow = 10,
+    /// the last entry in the snapshot
+    Snapshot = 11,
+}
+impl MessageKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MESSAGE_KIND_UNSPECIFIED",
+            Self::PreVoteRequest => "MESSAGE_KIND_PRE_VOTE_REQUEST",
+            Self::PreVote => "MESSAGE_KIND_PRE_VOTE",
+            Self::VoteRequest => "MESSAGE_KIND_VOTE_REQUEST",
+            Self::Vote => "MESSAGE_KIND_VOTE",
+            Self::Append => "MESSAGE_KIND_APPEND",
+            Self::AppendAccepted => "MESSAGE_KIND_APPEND_ACCEPTED",
+            Self::AppendRejected => "MESSAGE_KIND_APPEND_REJECTED",
+            Self::Heartbeat => "MESSAGE_KIND_HEARTBEAT",
+            Self::HeartbeatReply => "MESSAGE_KIND_HEARTBEAT_REPLY",
+            Self::TimeoutNow => "MESSAGE_KIND_TIMEOUT_NOW",
+            Self::Snapshot => "MESSAGE_KIND_SNAPSHOT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MESSAGE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "MESSAGE_KIND_PRE_VOTE_REQUEST" => Some(Self::PreVoteRequest),
+            "MESSAGE_KIND_PRE_VOTE" => Some(Self::PreVote),
+            "MESSAGE_KIND_VOTE_REQUEST" => Some(Self::VoteRequest),
+            "MESSAGE_KIND_VOTE" => Some(Self::Vote),
+            "MESSAGE_KIND_APPEND" => Some(Self::Append),
+            "MESSAGE_KIND_APPEND_ACCEPTED" => Some(Self::AppendAccepted),
+            "MESSAGE_KIND_APPEND_REJECTED" => Some(Self::AppendRejected),
+            "MESSAGE_KIND_HEARTBEAT" => Some(Self::Heartbeat),
+            "MESSAGE_KIND_HEARTBEAT_REPLY" => Some(Self::HeartbeatReply),
+            "MESSAGE_KIND_TIMEOUT_NOW" => Some(Self::TimeoutNow),
+            "MESSAGE_KIND_SNAPSHOT" => Some(Self::Snapshot),
+            _ => None,
+        }
+    }
+}
+/// An entry with several calls has the first of their purposes, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EntryPurpose {
+    Unspecified = 0,
+    Submit = 1,
+    Complete = 2,
+    Fail = 3,
+    Claim = 4,
+    Renew = 5,
+    Keys = 6,
+    Session = 7,
+    Worker = 8,
+    Audit = 9,
+    Other = 10,
+    Time = 11,
+    NewLeader = 12,
+    Membership = 13,
+}
+impl EntryPurpose {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ENTRY_PURPOSE_UNSPECIFIED",
+            Self::Submit => "ENTRY_PURPOSE_SUBMIT",
+            Self::Complete => "ENTRY_PURPOSE_COMPLETE",
+            Self::Fail => "ENTRY_PURPOSE_FAIL",
+            Self::Claim => "ENTRY_PURPOSE_CLAIM",
+            Self::Renew => "ENTRY_PURPOSE_RENEW",
+            Self::Keys => "ENTRY_PURPOSE_KEYS",
+            Self::Session => "ENTRY_PURPOSE_SESSION",
+            Self::Worker => "ENTRY_PURPOSE_WORKER",
+            Self::Audit => "ENTRY_PURPOSE_AUDIT",
+            Self::Other => "ENTRY_PURPOSE_OTHER",
+            Self::Time => "ENTRY_PURPOSE_TIME",
+            Self::NewLeader => "ENTRY_PURPOSE_NEW_LEADER",
+            Self::Membership => "ENTRY_PURPOSE_MEMBERSHIP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ENTRY_PURPOSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ENTRY_PURPOSE_SUBMIT" => Some(Self::Submit),
+            "ENTRY_PURPOSE_COMPLETE" => Some(Self::Complete),
+            "ENTRY_PURPOSE_FAIL" => Some(Self::Fail),
+            "ENTRY_PURPOSE_CLAIM" => Some(Self::Claim),
+            "ENTRY_PURPOSE_RENEW" => Some(Self::Renew),
+            "ENTRY_PURPOSE_KEYS" => Some(Self::Keys),
+            "ENTRY_PURPOSE_SESSION" => Some(Self::Session),
+            "ENTRY_PURPOSE_WORKER" => Some(Self::Worker),
+            "ENTRY_PURPOSE_AUDIT" => Some(Self::Audit),
+            "ENTRY_PURPOSE_OTHER" => Some(Self::Other),
+            "ENTRY_PURPOSE_TIME" => Some(Self::Time),
+            "ENTRY_PURPOSE_NEW_LEADER" => Some(Self::NewLeader),
+            "ENTRY_PURPOSE_MEMBERSHIP" => Some(Self::Membership),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SummarizeKeysRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7486,6 +7717,12 @@ pub struct ReloadReply {
     /// settings that differ from those at the start, such as `executor.concurrency`
     #[prost(string, repeated, tag = "4")]
     pub needs_restart: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// settings of the cluster that take effect once the files of a majority of the voters agree
+    #[prost(string, repeated, tag = "70")]
+    pub needs_majority: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// settings of the cluster on which the file has no effect since `config apply`
+    #[prost(string, repeated, tag = "71")]
+    pub needs_apply: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProcessLogRequest {}
@@ -7626,6 +7863,12 @@ pub struct NodeStatus {
     /// of the entry `last`; 0 from releases before 0.3.0
     #[prost(uint64, tag = "37")]
     pub last_term: u64,
+    /// only from `Observe`: the last 12 entries, except for large ones
+    #[prost(message, repeated, tag = "38")]
+    pub entries: ::prost::alloc::vec::Vec<EntrySummary>,
+    /// the setting `timing.message_delay_ms`
+    #[prost(uint64, tag = "39")]
+    pub message_delay_ms: u64,
     /// those that are paused and the 200 with most live jobs, by name
     #[prost(message, repeated, tag = "50")]
     pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
@@ -7708,6 +7951,14 @@ pub struct NodeStatus {
     /// the 20 busiest of the groups that this node leads, up to a second old
     #[prost(message, repeated, tag = "84")]
     pub led_queues: ::prost::alloc::vec::Vec<QueueStatus>,
+    /// The progress of the selected group.
+    ///
+    /// the members that store no entries: this node and, at a leader, its followers
+    #[prost(uint64, repeated, tag = "96")]
+    pub stalled_nodes: ::prost::alloc::vec::Vec<u64>,
+    /// for how long it has waited in vain for a commit or a leader; 0: not unusually long
+    #[prost(uint64, tag = "97")]
+    pub commit_stalled_ms: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -7753,6 +8004,80 @@ pub struct Problem {
     pub handler: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub schedule: ::prost::alloc::string::String,
+    /// these three: what the affected work has in common, if anything
+    #[prost(string, tag = "10")]
+    pub worker: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "11")]
+    pub job: u64,
+    #[prost(string, tag = "12")]
+    pub user: ::prost::alloc::string::String,
+    /// absent: the severity of its cause
+    #[prost(bool, optional, tag = "13")]
+    pub critical: ::core::option::Option<bool>,
+    /// for a series of events, the unix time of the last one
+    #[prost(uint64, tag = "14")]
+    pub last_ms: u64,
+    /// for causes with several remedies
+    #[prost(enumeration = "problem::Fix", tag = "15")]
+    pub fix: i32,
+    /// the limit that `fix` proposes
+    #[prost(uint32, tag = "16")]
+    pub fix_jobs: u32,
+    #[prost(uint64, tag = "17")]
+    pub fix_period_ms: u64,
+}
+/// Nested message and enum types in `Problem`.
+pub mod problem {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Fix {
+        Unspecified = 0,
+        QuietWorker = 1,
+        UnquietWorker = 2,
+        RaiseRunning = 3,
+        RaiseRate = 4,
+        RaiseWaiting = 5,
+    }
+    impl Fix {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "FIX_UNSPECIFIED",
+                Self::QuietWorker => "FIX_QUIET_WORKER",
+                Self::UnquietWorker => "FIX_UNQUIET_WORKER",
+                Self::RaiseRunning => "FIX_RAISE_RUNNING",
+                Self::RaiseRate => "FIX_RAISE_RATE",
+                Self::RaiseWaiting => "FIX_RAISE_WAITING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "FIX_UNSPECIFIED" => Some(Self::Unspecified),
+                "FIX_QUIET_WORKER" => Some(Self::QuietWorker),
+                "FIX_UNQUIET_WORKER" => Some(Self::UnquietWorker),
+                "FIX_RAISE_RUNNING" => Some(Self::RaiseRunning),
+                "FIX_RAISE_RATE" => Some(Self::RaiseRate),
+                "FIX_RAISE_WAITING" => Some(Self::RaiseWaiting),
+                _ => None,
+            }
+        }
+    }
 }
 /// Of the last 5 to 10 seconds. What is under way counts as if it ended now. Absent if there was nothing to measure.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -7895,6 +8220,9 @@ pub struct ObserveRequest {
     /// leaves out the fields of `Observation` that repeat `what` for release 0.1.0
     #[prost(bool, tag = "5")]
     pub typed_only: bool,
+    /// Also reports the Raft messages that the node sends from now on: all of an election, and a sample of the others.
+    #[prost(bool, tag = "6")]
+    pub with_messages: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ObserveEvent {
@@ -7925,6 +8253,9 @@ pub mod observe_event {
 pub struct Observations {
     #[prost(message, repeated, tag = "1")]
     pub list: ::prost::alloc::vec::Vec<Observation>,
+    /// only with `with_messages`
+    #[prost(message, repeated, tag = "2")]
+    pub sent: ::prost::alloc::vec::Vec<SentMessage>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogRangeRequest {
@@ -8074,6 +8405,9 @@ pub struct BackupHeader {
     /// the first 1,000 of them
     #[prost(uint64, repeated, tag = "17")]
     pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
+    /// changes when the group starts empty or is recovered; 0 if unknown
+    #[prost(uint64, tag = "18")]
+    pub origin: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembersRequest {}
@@ -9911,7 +10245,7 @@ pub struct GetConfigReply {
     /// those in effect, as TOML with the tables of the cluster file
     #[prost(string, tag = "1")]
     pub settings: ::prost::alloc::string::String,
-    /// how often settings were applied; 0: these are from the leader's file
+    /// how often settings were applied; 0: these are from the files of a majority
     #[prost(uint64, tag = "2")]
     pub version: u64,
     #[prost(message, repeated, tag = "3")]
@@ -10456,6 +10790,9 @@ pub struct Downtime {
     pub since_ms: u64,
     #[prost(uint64, tag = "2")]
     pub until_ms: u64,
+    /// it was neither stopped nor killed on request
+    #[prost(bool, tag = "3")]
+    pub crashed: bool,
 }
 /// A sample. There is one for every 5 s of the last hour, and one for each minute of the last day.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10483,6 +10820,9 @@ pub struct GroupFigures {
     /// those among the node's 20 with most available jobs
     #[prost(message, repeated, tag = "5")]
     pub queues: ::prost::alloc::vec::Vec<QueueFigures>,
+    /// those of `finished` that have failed for good
+    #[prost(uint64, tag = "6")]
+    pub discarded: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueFigures {

@@ -97,6 +97,9 @@ pub struct Options {
     pub lease_ms: u64,
     /// How long running jobs may take to finish at a shutdown. Then they are given back.
     pub drain: Duration,
+    /// Whether it starts jobs one by one whose leases have expired repeatedly, in case one of them crashes its worker.
+    /// It is off by default, because a lease also expires in a deployment or a partition.
+    pub isolate: bool,
     /// Whether it tells the cluster its handlers and labels.
     pub registers: bool,
     /// The worker keeps this at the number of its running jobs.
@@ -113,6 +116,7 @@ impl Default for Options {
             labels,
             lease_ms: 30_000,
             drain: Duration::from_secs(25),
+            isolate: false,
             registers: true,
             running,
         }
@@ -159,7 +163,7 @@ impl Worker {
             options,
             handlers: watch::Sender::default(),
             settle_at_stop_max: SETTLE_AT_STOP_MAX,
-            suspects: Suspects::new(),
+            suspects: Suspects::default(),
         }
     }
 
@@ -457,12 +461,12 @@ impl Worker {
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
         let handler = self.handlers.borrow().get(&job.handler).ok_or_else(unknown);
         let client = Arc::clone(&self.client);
-        let admission = self.suspects.admit(&job);
+        let admission = self.options.isolate.then(|| self.suspects.admit(&job, std::time::Instant::now())).transpose();
         let job = Job::new(job, lease, Arc::clone(&client));
         async move {
-            let mut suspect = Vec::new();
+            let mut suspect = None;
             let work = AssertUnwindSafe(async {
-                suspect = admission?;
+                suspect = admission.inspect_err(|_| suspects::explain(&job))?;
                 job.lease().wait_until_fresh().await;
                 let _labels = tokio::select! {
                     biased;

@@ -1,46 +1,71 @@
-//! Keeps apart the jobs that may have killed a worker, so that the guilty one uses up only its own attempts.
+//! With [`Options::isolate`](super::Options::isolate), starts the jobs that may have killed a worker one by one, so that the guilty
+//! one uses up only its own attempts.
 //!
 //! A job is a suspect if its last attempt ended with a lost lease. Mostly a machine has failed, so suspects still run side by side.
-//! One that has lost two workers in a row, or has no further attempt, runs without any other suspect. After two losses, it also runs
-//! without jobs in their last attempt, which a crash would discard. The Python package has the same rule in `leases.py`.
+//! One that has lost two workers in a row, or has no further attempt, starts without any other suspect. After two losses, it also starts
+//! without jobs in their last attempt, which a crash would discard. The Python package has the same rule in `isolation.py`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, Weak},
+    time::{Duration, Instant},
+};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use super::JobError;
+use super::{Job, JobError};
 use crate::wire::ClaimedJob;
 
-/// How long a suspect waits in the cluster if it cannot run here now.
-const SNOOZE: Duration = Duration::from_secs(1);
+/// After this time, a job keeps no other one waiting.
+const ALONE_FOR: Duration = Duration::from_secs(10);
 
-/// More than a worker has jobs. A suspect takes one of these places, or all.
-const PLACES: u32 = 1 << 24;
+const SNOOZE_MIN: Duration = Duration::from_secs(1);
 
+/// Its value is the last attempt in which the job had to wait.
+const WAITED_STEP: &str = "raftdeck-isolated";
+
+pub(super) struct Record {
+    losses: u32,
+    is_last_attempt: bool,
+    admitted_at: Instant,
+}
+
+impl Record {
+    fn excludes(&self, other: &Record) -> bool {
+        let (lesser, suspect) = if self.losses < other.losses { (self, other) } else { (other, self) };
+        match lesser.losses {
+            0 => suspect.losses > 1 && lesser.is_last_attempt,
+            _ => suspect.losses > 1 || suspect.is_last_attempt || lesser.is_last_attempt,
+        }
+    }
+}
+
+#[derive(Default)]
 pub(super) struct Suspects {
-    among_suspects: Arc<Semaphore>,
-    among_last_attempts: Arc<Semaphore>,
+    running: Mutex<Vec<Weak<Record>>>,
 }
 
 impl Suspects {
-    pub(super) fn new() -> Suspects {
-        let places = || Arc::new(Semaphore::new(PLACES as usize));
-        Suspects { among_suspects: places(), among_last_attempts: places() }
-    }
-
     /// Returns what the job holds until it is settled, or the outcome with which it is given back.
-    pub(super) fn admit(&self, job: &ClaimedJob) -> Result<Vec<OwnedSemaphorePermit>, JobError> {
-        let take = |semaphore: &Arc<Semaphore>, places| {
-            Arc::clone(semaphore).try_acquire_many_owned(places).map_err(|_| JobError::Snooze(SNOOZE))
-        };
-        let is_last_attempt = job.attempt >= job.max_attempts;
-        Ok(match job.lost_attempts {
-            0 if is_last_attempt => vec![take(&self.among_last_attempts, 1)?],
-            0 => Vec::new(),
-            1 if is_last_attempt => vec![take(&self.among_suspects, PLACES)?],
-            1 => vec![take(&self.among_suspects, 1)?],
-            _ => vec![take(&self.among_suspects, PLACES)?, take(&self.among_last_attempts, PLACES)?],
-        })
+    pub(super) fn admit(&self, job: &ClaimedJob, now: Instant) -> Result<Arc<Record>, JobError> {
+        let own =
+            Record { losses: job.lost_attempts, is_last_attempt: job.attempt >= job.max_attempts, admitted_at: now };
+        let mut running = self.running.lock().expect("no holder panics");
+        running.retain(|other| other.upgrade().is_some_and(|other| now - other.admitted_at < ALONE_FOR));
+        if let Some(other) = running.iter().filter_map(Weak::upgrade).find(|other| own.excludes(other)) {
+            // Each snooze is an event in the short history of the job, so they grow longer.
+            let age = now - other.admitted_at;
+            return Err(JobError::Snooze(age.min(ALONE_FOR.saturating_sub(age)).max(SNOOZE_MIN)));
+        }
+        let own = Arc::new(own);
+        running.push(Arc::downgrade(&own));
+        Ok(own)
+    }
+}
+
+/// Says in the log of a job why it waits, once in an attempt.
+pub(super) fn explain(job: &Job) {
+    let attempt = job.attempt.to_string();
+    if !job.steps.iter().any(|step| step.name == WAITED_STEP && step.value == attempt) {
+        job.finish_step(WAITED_STEP, attempt.into());
+        job.log("isolation: it waits, because this job or a running one may have crashed a worker");
     }
 }
 
@@ -49,9 +74,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_suspect_runs_without_others_after_two_losses_or_in_its_last_attempt() {
+    fn a_suspect_starts_without_others_after_two_losses_or_in_its_last_attempt() {
         let job = |lost_attempts, attempt| ClaimedJob { lost_attempts, attempt, max_attempts: 5, ..Default::default() };
-        let suspects = Suspects::new();
+        let suspects = Suspects::default();
+        let now = Instant::now();
         for (running, next, may_join) in [
             (job(1, 2), job(1, 2), true),
             (job(2, 3), job(0, 4), true),
@@ -63,9 +89,10 @@ mod tests {
             (job(1, 2), job(2, 3), false),
             (job(1, 2), job(1, 5), false),
         ] {
-            let held = suspects.admit(&running);
+            let held = suspects.admit(&running, now);
             assert!(held.is_ok());
-            assert_eq!(suspects.admit(&next).is_ok(), may_join, "{running:?} and {next:?}");
+            assert_eq!(suspects.admit(&next, now).is_ok(), may_join, "{running:?} and {next:?}");
+            assert!(suspects.admit(&next, now + ALONE_FOR).is_ok());
         }
     }
 }

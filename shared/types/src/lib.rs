@@ -15,6 +15,7 @@ mod raft_ids;
 pub mod random;
 mod role;
 pub mod size;
+mod subject;
 pub mod validation;
 
 pub use self::{
@@ -24,4 +25,5 @@ pub use self::{
     queue_name::{check_queue_name, partitions, queue_name, tag},
     raft_ids::{GroupId, Index, NodeId, Term},
     role::Role,
+    subject::Subject,
 };

@@ -1,6 +1,7 @@
 //! Names of queues: `mail`, `{shop}.mail` with a tag, `mail@8` with partitions. Both decide which Raft groups hold the queue.
 
 use crate::{
+    Subject,
     limits::NAME_BYTES_MAX,
     validation::{Invalid, at_most, between, name},
 };
@@ -22,18 +23,18 @@ pub fn tag(name: &str) -> &str {
 
 /// Checks the name of a queue.
 pub fn check_queue_name(queue: &str) -> Result<(), Invalid> {
-    queue_name("queue", queue)
+    queue_name(Subject::Queue, queue)
 }
 
 /// Like [`check_queue_name`]. `what` names the value in the error.
-pub fn queue_name(what: &'static str, queue: &str) -> Result<(), Invalid> {
+pub fn queue_name(what: Subject, queue: &str) -> Result<(), Invalid> {
     let plain = name(what, queue);
     if plain.is_ok() || !queue.contains(['{', '}', '@']) {
         return plain;
     }
     at_most(what, queue.len(), NAME_BYTES_MAX, " bytes")?;
     let (base, count) = partitions(queue);
-    between("number of partitions", count, 1, PARTITIONS_MAX, "")?;
+    between(Subject::NumberOfPartitions, count, 1, PARTITIONS_MAX, "")?;
     name(what, &base.replacen(&format!("{{{}}}", tag(base)), tag(base), 1)).map_err(|_| Invalid {
         what,
         value: format!("{queue:?}"),

@@ -2,23 +2,26 @@
 
 use std::fmt;
 
-use crate::limits::{LEASE_MS_MAX, LEASE_MS_MIN, NAME_BYTES_MAX};
+use crate::{
+    Subject,
+    limits::{LEASE_MS_MAX, LEASE_MS_MIN, NAME_BYTES_MAX},
+};
 
 /// A request that is out of bounds, in one line: `payload is 1048577 bytes, the limit is 1048576`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what} is {value}, {limit}")]
 pub struct Invalid {
-    pub what: &'static str,
+    pub what: Subject,
     pub value: String,
     /// The limit as the end of the sentence: `the limit is 1048576`.
     pub limit: String,
 }
 
 pub fn lease(lease_ms: u64) -> Result<(), Invalid> {
-    between("lease", lease_ms, LEASE_MS_MIN, LEASE_MS_MAX, " ms")
+    between(Subject::Lease, lease_ms, LEASE_MS_MIN, LEASE_MS_MAX, " ms")
 }
 
-pub fn name(what: &'static str, value: &str) -> Result<(), Invalid> {
+pub fn name(what: Subject, value: &str) -> Result<(), Invalid> {
     if value.is_empty() {
         return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
     }
@@ -29,7 +32,7 @@ pub fn name(what: &'static str, value: &str) -> Result<(), Invalid> {
     Err(Invalid { what, value: format!("{value:?}"), limit: "only a-z A-Z 0-9 . _ - : are allowed".into() })
 }
 
-pub fn at_least_one(what: &'static str, count: usize) -> Result<(), Invalid> {
+pub fn at_least_one(what: Subject, count: usize) -> Result<(), Invalid> {
     if count > 0 {
         return Ok(());
     }
@@ -37,7 +40,7 @@ pub fn at_least_one(what: &'static str, count: usize) -> Result<(), Invalid> {
 }
 
 pub fn at_most<T: PartialOrd + fmt::Display + Copy>(
-    what: &'static str,
+    what: Subject,
     value: T,
     limit: T,
     unit: &'static str,
@@ -49,7 +52,7 @@ pub fn at_most<T: PartialOrd + fmt::Display + Copy>(
 }
 
 pub fn between<T: PartialOrd + fmt::Display + Copy>(
-    what: &'static str,
+    what: Subject,
     value: T,
     min: T,
     max: T,

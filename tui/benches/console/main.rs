@@ -29,10 +29,11 @@ use std::process::ExitCode;
 use self::figures::{Figure, Measure};
 
 /// All benchmarks by name.
-const ALL: [(&str, Measure); 5] = [
+const ALL: [(&str, Measure); 6] = [
     ("frames", frames::measure),
     ("start", program::start),
     ("idle", program::idle),
+    ("picture", program::picture),
     ("flood", program::flood),
     ("memory", memory::measure),
 ];

@@ -59,7 +59,7 @@ pub(crate) fn send_events(headless: &mut Headless, nodes: &mut [BusyNode], from_
         for (at, node) in nodes.iter_mut().enumerate() {
             for _ in 0..due(per_node_s) {
                 let list = vec![node.next_observation(START_MS + ms)];
-                headless.receive(ms, at, Event::Observations(wire::Observations { list }));
+                headless.receive(ms, at, Event::Observations(wire::Observations { list, sent: Vec::new() }));
             }
             if due(STATUSES_PER_S) > 0 {
                 headless.receive(ms, at, node.status_event(ms));

@@ -68,7 +68,7 @@ async fn send_events(mut node: BusyNode, events_per_s: u64, out: mpsc::Sender<Ev
         let due = elapsed_ms * events_per_s / 1_000;
         let list: Vec<_> = (sent..due).map(|_| node.next_observation(unix_ms())).collect();
         sent = due;
-        if !list.is_empty() && !send(Event::Observations(wire::Observations { list })).await {
+        if !list.is_empty() && !send(Event::Observations(wire::Observations { list, sent: Vec::new() })).await {
             return;
         }
         if statuses < elapsed_ms * STATUSES_PER_S / 1_000 {

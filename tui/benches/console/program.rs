@@ -194,6 +194,29 @@ pub(crate) fn start() -> Vec<Figure> {
 
 /// CPU use with five real nodes that have no load.
 pub(crate) fn idle() -> Vec<Figure> {
+    let (percent, frames) = load_with_real_nodes(&[]);
+    vec![
+        Figure { what: "idle, 5 real nodes: CPU".into(), value: percent, unit: "%", goal: 0.5 },
+        Figure { what: "idle, 5 real nodes: frames a second".into(), value: frames, unit: "", goal: 0.2 },
+    ]
+}
+
+/// The same in slow motion, where heartbeats travel through the picture all the time.
+pub(crate) fn picture() -> Vec<Figure> {
+    let (percent, frames) = load_with_real_nodes(&["--slow"]);
+    vec![
+        Figure { what: "slow motion, 5 real nodes: CPU".into(), value: percent, unit: "%", goal: 10.0 },
+        Figure {
+            what: "slow motion, 5 real nodes: between frames".into(),
+            value: 1e3 / frames,
+            unit: "ms",
+            goal: 50.0,
+        },
+    ]
+}
+
+/// Returns [`Program::load`] for five nodes that `up` has started with these options.
+fn load_with_real_nodes(options: &[&str]) -> (f64, f64) {
     let program = Path::new(env!("CARGO_BIN_EXE_raftdeck"));
     assert!(program.with_file_name("raftdeck-node").exists(), "cargo build --release --workspace comes before this");
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -204,17 +227,14 @@ pub(crate) fn idle() -> Vec<Figure> {
         let output = command.output().expect("the program can be called");
         assert!(output.status.success(), "{arguments:?}: {output:?}");
     };
-    call(&["up", "--nodes", "5", "--bg"]);
+    call(&[&["up", "--nodes", "5", "--bg"], options].concat());
     let mut console = Program::open(&["--dir".into(), dir.clone()]);
     console.until("LIVE");
     console.watch(LATENCIES_EXPIRED);
     let (percent, frames) = console.load();
     drop(console);
     call(&["down"]);
-    vec![
-        Figure { what: "idle, 5 real nodes: CPU".into(), value: percent, unit: "%", goal: 0.5 },
-        Figure { what: "idle, 5 real nodes: frames a second".into(), value: frames, unit: "", goal: 0.2 },
-    ]
+    (percent, frames)
 }
 
 /// CPU use, latency and memory with 5000 events a second, from 5 and from 50 nodes.

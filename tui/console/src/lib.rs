@@ -40,6 +40,7 @@ use crate::{
     },
     io::{
         config,
+        ending::{self, End},
         event_loop::{EventLoop, KEYS_MAX, continued, read_keys},
         rpc::Rpc,
         settings::model,
@@ -78,7 +79,7 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     model.lesson = Some(Box::new(Progress::new(&lesson)));
     let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Silent, ..target.clone() };
-    let (_interrupt, orders) = io::lesson::start(&target, lesson, sender.clone());
+    let (_interrupt, orders) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());
     rpc.lesson = Some(orders);
     open(model, Some(rpc), None, (sender, inbox), console_args).await
 }
@@ -202,11 +203,14 @@ async fn open(
         console_args,
     };
     let ended = console.run().await;
-    if let Some(rpc) = &console.rpc {
+    let EventLoop { model, screen, rpc, inbox, .. } = console;
+    drop(screen);
+    stuck.abort();
+    ending::finish(model, inbox, ended.as_ref().copied().unwrap_or(End::Forced)).await;
+    if let Some(rpc) = rpc {
         rpc.close().await;
     }
-    stuck.abort();
-    ended
+    ended.map(drop)
 }
 
 /// If nothing reads the terminal, a write blocks, and the loop cannot handle a signal in the middle of a frame. This ends the

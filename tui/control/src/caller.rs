@@ -7,7 +7,7 @@ use std::{
 
 use raftdeck_shared::plain::plain;
 
-use crate::failure::print_to_stderr;
+use crate::{failure::print_to_stderr, submission::Step};
 
 #[derive(Clone, Debug, Default)]
 pub enum Caller {
@@ -30,6 +30,13 @@ impl Caller {
         if self.is_command_line() { "raftdeck command line" } else { "console" }
     }
 
+    /// Tells the console which step has begun, so that it can say what is left if it ends early.
+    pub fn begin_step(&self, text: String) {
+        if let Caller::Capturing(sink) = self {
+            sink.progress(text);
+        }
+    }
+
     /// Shows a line that is no part of the result, such as a warning. The command line prints it to stderr.
     pub fn tell(&self, line: &str) {
         match self {
@@ -47,6 +54,14 @@ pub trait Sink: Debug + Send + Sync {
 
     /// Replaces the line that says how far the command is. An empty text removes it.
     fn progress(&self, text: String);
+
+    /// Takes a step of a submit, to follow its job through the logs.
+    fn submit_step(&self, _: Step) {}
+
+    /// The width that tables have to fit, if there is one.
+    fn columns(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// A sink that keeps all output in memory.

@@ -28,6 +28,7 @@ impl Out {
         let columns = is_terminal.then(crossterm::terminal::size).and_then(Result::ok).map(|(columns, _)| columns);
         // A terminal that does not know its size reports 0.
         let columns = columns.filter(|columns| *columns > 0).map(usize::from);
+        let columns = if let Caller::Capturing(sink) = &caller { sink.columns() } else { columns };
         Out { caller, json, color: !json && !no_color && is_terminal, columns }
     }
 

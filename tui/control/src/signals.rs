@@ -1,10 +1,20 @@
 //! The signals that end a command which has to clean up first.
 
-use std::io;
+use std::{
+    io,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{caller::Caller, failure::Failure};
+
+static IGNORES_INTERRUPT: AtomicBool = AtomicBool::new(false);
+
+/// While another program has the terminal, Ctrl-C reaches this process too, but is meant only for that program.
+pub fn ignore_interrupt(ignores: bool) {
+    IGNORES_INTERRUPT.store(ignores, Ordering::Relaxed);
+}
 
 /// SIGINT, SIGTERM and SIGHUP. Created before the command starts anything that it has to clean up.
 #[derive(Debug)]
@@ -34,10 +44,14 @@ impl Signals {
     /// Waits for one of them, and says what it means.
     pub async fn next(&mut self) -> &'static str {
         let Some(handlers) = &mut self.0 else { return std::future::pending().await };
-        tokio::select! {
-            _ = handlers.interrupt.recv() => "interrupted",
-            _ = handlers.terminate.recv() => "terminated",
-            _ = handlers.hangup.recv() => "the terminal was closed",
+        loop {
+            tokio::select! {
+                _ = handlers.interrupt.recv() => if !IGNORES_INTERRUPT.load(Ordering::Relaxed) {
+                    return "interrupted";
+                },
+                _ = handlers.terminate.recv() => return "terminated",
+                _ = handlers.hangup.recv() => return "the terminal was closed",
+            }
         }
     }
 

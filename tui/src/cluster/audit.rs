@@ -1,15 +1,15 @@
 //! `audit`: what operators asked of the nodes, merged by time.
 
 use clap::Args;
-use futures_util::future::join_all;
 use raftdeck_control::{
-    cluster::{Target, View, one_node},
+    cluster::{Target, View},
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
+    read::{self, Partial, Reader, Routes},
     text::{clock, day, duration, ms, now_ms},
 };
 use raftdeck_shared::{
-    audit::{self, Page},
+    audit,
     describe::describe,
     moment,
     plain::plain,
@@ -90,22 +90,11 @@ impl Execute for Audit {
 
 async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
-    let (reached, silent): (Vec<_>, Vec<_>) = view.rows.iter().partition(|row| row.status.is_some());
     // A program that exports the log must get all of it.
     let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
-    let asked = reached
-        .into_iter()
-        .map(|row| async move { (row, one_node::audit(&target.credentials, &row.member.api, search).await) });
-    let mut page = Page::new(search);
-    let mut missing = Vec::from_iter(silent.iter().map(|row| row.name()));
-    for (row, reply) in join_all(asked).await {
-        match reply {
-            Ok(reply) => page.merge(reply, &|node| view.name_of(node.0)),
-            Err(status) if one_node::refused(&status) => return Err(one_node::why(&status).into()),
-            Err(_) => missing.push(row.name()),
-        }
-    }
-    let mut page = page.finish();
+    let reader = Reader::of(target)?.with_routes(Routes::of(&view));
+    let Partial { found: mut page, missing } = read::audit::search(&reader, search).await?;
+    let missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
     if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }

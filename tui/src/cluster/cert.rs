@@ -9,17 +9,16 @@ use std::{
 use clap::Args;
 use raftdeck_control::{
     cluster::ClusterArgs,
-    commands::{ANYBODY, ActionKind, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Shown, roles},
+    commands::{
+        ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Shown, roles,
+    },
     failure::Failure,
     launch::{
         certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS, DAY},
         machines,
     },
-    text::{
-        Table,
-        certificates::{DAYS_MIN, Listed, days, listed, paths},
-        count, host,
-    },
+    read::certificates::{DAYS_MIN, Listed, days, listed, paths},
+    text::{Table, count, host},
 };
 use raftdeck_shared::{
     certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_certificates},
@@ -35,8 +34,6 @@ pub const FOLDER: &str = "certs";
 
 /// Nodes load new certificates while they run, so a command that writes one changes the cluster.
 const WRITES: Impact = Impact::Changes(ActionKind::Request);
-
-const REPLACED: &str = "new certificates replace those of the same name";
 
 #[derive(Debug, Args)]
 pub struct Ca {
@@ -55,14 +52,6 @@ impl Execute for Ca {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
     const SHOWN: Shown = Shown::Page;
-
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            after: "nodes refuse each other if an authority of their certificates is missing".into(),
-            loses_quorum: true,
-            ..Preview::default()
-        })
-    }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
@@ -85,6 +74,23 @@ impl Execute for Ca {
     }
 }
 
+impl BoundPreview for Ca {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (action, after) = if self.forget_old {
+            ("Forget the old certificate authorities", "only the newest one is trusted".to_owned())
+        } else {
+            ("Create a certificate authority", format!("a new one is valid for {} days", self.days))
+        };
+        let preview = Place::find(&context.cluster_args)?.preview(action, after, |file| file == AUTHORITIES);
+        let note = "Nodes refuse each other if an authority of their certificates is missing.".into();
+        Ok(Bound::as_given(Preview { note, loses_quorum: true, ..preview }))
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct Node {
     /// Name of the node
@@ -100,10 +106,6 @@ pub struct Node {
 impl Execute for Node {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
-
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
-    }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
@@ -123,6 +125,22 @@ impl Execute for Node {
     }
 }
 
+impl BoundPreview for Node {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let action = format!("Issue a certificate to {}", self.node.as_deref().unwrap_or("each node"));
+        let start = self.node.as_ref().map_or("node.".to_owned(), |node| format!("node.{node}.crt"));
+        Ok(Bound::as_given(Place::find(&context.cluster_args)?.preview(
+            &action,
+            format!("valid for {} days", self.days),
+            |file| file.starts_with(&start),
+        )))
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct Client {
     /// Name of the person or the program
@@ -139,10 +157,6 @@ impl Execute for Client {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
         let name = &self.name;
@@ -153,6 +167,22 @@ impl Execute for Client {
     }
 }
 
+impl BoundPreview for Client {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let Client { name, role, days } = self;
+        let after = format!("role {role}, valid for {days} days");
+        Ok(Bound::as_given(Place::find(&context.cluster_args)?.preview(
+            &format!("Issue a certificate to {name}"),
+            after,
+            |file| file == format!("client.{name}.crt"),
+        )))
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct All {}
 
@@ -160,16 +190,23 @@ impl Execute for All {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
         certificates::complete(&place.folder, &place.file)?;
         list(&place.folder, &context.out)?;
         refresh_machines(&place.path, &place.file, &context.out)?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for All {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let after = "those that were missing or expiring are new".to_owned();
+        Ok(Bound::as_given(Place::find(&context.cluster_args)?.preview("Complete the certificates", after, |_| true)))
     }
 }
 
@@ -184,15 +221,24 @@ impl Execute for Renew {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview { after: REPLACED.into(), ..Preview::default() })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
         let made = renew(&place.folder, &place.file, DAY * self.days, &context.out)?;
         place.print_files(&made, &context.out)?;
         place.finish(&context.out)
+    }
+}
+
+impl BoundPreview for Renew {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let after = format!("the same names and roles, valid for {} days", self.days);
+        Ok(Bound::as_given(
+            Place::find(&context.cluster_args)?.preview("Reissue all certificates", after, |file| file != AUTHORITIES),
+        ))
     }
 }
 
@@ -241,6 +287,18 @@ impl Place {
         let file = ClusterFile::load(&path)?;
         let folder = file.tls.as_ref().map_or_else(|| path.with_file_name(FOLDER), |tls| tls.folder(&path));
         Ok(Place { path, file, folder })
+    }
+
+    /// `is_replaced` selects the existing certificates that the command writes again, by the names of their files.
+    fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
+        let existing = listed(&self.folder).unwrap_or_default();
+        let replaced = Vec::from_iter(existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
+        let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
+        Preview::new(
+            format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.folder.display()),
+            now,
+            after,
+        )
     }
 
     fn print_files(&self, made: &[String], out: &Out) -> Result<(), Failure> {

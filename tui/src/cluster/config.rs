@@ -1,5 +1,7 @@
 //! `config`: shows, compares and changes the settings of the cluster and the addresses of its members.
 
+mod losses;
+
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -8,8 +10,12 @@ use std::{
 use clap::{ArgGroup, Args};
 use raftdeck_control::{
     cluster::{CALL_WITHIN, members},
-    commands::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+    commands::{
+        ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,
+        roles,
+    },
     failure::Failure,
+    node_names::find_node,
     text::count,
 };
 use raftdeck_shared::{
@@ -31,7 +37,9 @@ impl Execute for Show {
         let values = settings.values();
         let addresses = Vec::from_iter(config.members.into_iter().filter_map(|member| member.address));
         let mut lines = vec![match config.version {
-            0 => "settings from the leader's file; `raftdeck config apply FILE` sets them for all nodes".to_owned(),
+            0 => {
+                "settings from the files of a majority; `raftdeck config apply FILE` sets them for all nodes".to_owned()
+            }
             version => format!("settings from the log, version {version}"),
         }];
         lines.extend(values.iter().map(|(setting, value)| format!("{setting} = {value}")));
@@ -55,8 +63,10 @@ impl Execute for Diff {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let Some(path) = &self.file else { return compare_nodes(context).await };
-        let (_, changes) = plan(context, path).await?;
-        Ok(changes_outcome(&changes, "would change"))
+        let changes = Plan::read(context, path).await?.changes();
+        let mut lines = Vec::from_iter(changes.iter().map(|change| difference(change).to_string()));
+        lines.push(format!("{} would change", count(changes.len(), "setting")));
+        Ok(outcome(&json!({ "differences": changes }), &lines))
     }
 }
 
@@ -93,6 +103,9 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
 pub struct Apply {
     /// Cluster file with the new settings; one that it leaves out gets its default
     file: PathBuf,
+    /// The settings before and after, as the question has shown them.
+    #[arg(skip)]
+    condition: Condition<Plan>,
 }
 
 impl Execute for Apply {
@@ -100,9 +113,33 @@ impl Execute for Apply {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let (request, changes) = plan(context, &self.file).await?;
+        let plan = Plan::read(context, &self.file).await?;
+        self.condition.check("the settings or the file", async { Ok(plan.clone()) }).await?;
+        let changes = plan.changes();
+        let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
         context.target()?.client_of_caller()?.apply_config(request, CALL_WITHIN).await?;
-        Ok(changes_outcome(&changes, "changed; all nodes follow the settings in the log"))
+        let text = format!("{} changed; all nodes follow the settings in the log", count(changes.len(), "setting"));
+        Ok(Outcome::new(&json!({ "differences": changes }), text))
+    }
+}
+
+impl BoundPreview for Apply {
+    fn is_guarded(&self) -> bool {
+        true
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let plan = Plan::read(context, &self.file).await?;
+        let changes = Vec::from_iter(plan.changes().iter().map(difference));
+        let question = format!("Apply the settings of {}?", self.file.display());
+        let now = format!("the cluster differs from the file in {}", count(changes.len(), "setting"));
+        let preview = Preview {
+            changes,
+            warnings: losses::warnings(&context.target()?, &plan.current, &plan.wanted, plan.groups).await,
+            undo: "apply the old values; deleted jobs do not return".into(),
+            ..Preview::new(question, now, "all nodes have the values of this file, whatever their own files say")
+        };
+        Ok(Bound::to(preview, Apply { file: self.file.clone(), condition: Condition::Unchanged(plan) }))
     }
 }
 
@@ -144,25 +181,61 @@ impl Execute for Address {
     }
 }
 
+impl BoundPreview for Address {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (config, _) = read(context).await?;
+        let all = Vec::from_iter(config.members.into_iter().filter_map(|member| member.address));
+        let old = find_node(&all, &self.node, |member| member.name.clone(), |member| Some(member.node))?;
+        let named_or = |named: &Option<String>, kept: &String| named.as_ref().unwrap_or(kept).clone();
+        let new = MemberAddress {
+            api: named_or(&self.api, &old.api),
+            peer: named_or(&self.peer, &old.peer),
+            etcd: named_or(&self.etcd, &old.etcd),
+            http: named_or(&self.http, &old.http),
+            ..old.clone()
+        };
+        Ok(Bound::as_given(Preview::new(
+            format!("Change the addresses of {}?", old.name),
+            old.describe_ports(),
+            new.describe_ports(),
+        )))
+    }
+}
+
 async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Failure> {
     let config = context.target()?.client_of_caller()?.config(CALL_WITHIN).await?;
     let settings = ClusterSettings::parse(&config.settings)?;
     Ok((config, settings))
 }
 
-/// Returns the request that applies a file, and what it would change.
-async fn plan(context: &Context, path: &Path) -> Result<(ApplyConfigRequest, Vec<SettingDifference>), Failure> {
-    let file = ClusterFile::load(path)?;
-    let (_, current) = read(context).await?;
-    let wanted = ClusterSettings::of(&file, current.retention_scope());
-    Ok((ApplyConfigRequest { cluster_id: file.cluster_id, settings: wanted.to_toml() }, current.differences(&wanted)))
+/// The settings of the cluster, and those of a file.
+#[derive(Clone, Debug, PartialEq)]
+struct Plan {
+    cluster_id: String,
+    groups: usize,
+    current: ClusterSettings,
+    wanted: ClusterSettings,
 }
 
-fn changes_outcome(changes: &[SettingDifference], verdict: &str) -> Outcome {
-    let mut lines =
-        Vec::from_iter(changes.iter().map(|one| format!("{}: {} -> {}", one.setting, one.cluster, one.file)));
-    lines.push(format!("{} {verdict}", count(changes.len(), "setting")));
-    outcome(&json!({ "differences": changes }), &lines)
+impl Plan {
+    async fn read(context: &Context, path: &Path) -> Result<Plan, Failure> {
+        let file = ClusterFile::load(path)?;
+        let (_, current) = read(context).await?;
+        let wanted = ClusterSettings::of(&file, current.retention_scope());
+        Ok(Plan { cluster_id: file.cluster_id, groups: file.groups.count, current, wanted })
+    }
+
+    fn changes(&self) -> Vec<SettingDifference> {
+        self.current.differences(&self.wanted)
+    }
+}
+
+fn difference(change: &SettingDifference) -> Difference {
+    Difference { name: change.setting.clone(), old: Some(change.cluster.clone()), new: Some(change.file.clone()) }
 }
 
 fn member_line(member: &MemberAddress) -> String {

@@ -25,6 +25,7 @@ use super::{audit::Audit, cert, faults::Faults, logs::Logs, members::Members, st
 use crate::{
     Out,
     jobs::{limits::Limits, queues::Queues},
+    lists::{Incidents, List},
 };
 
 #[derive(Debug, Args)]
@@ -69,6 +70,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     }
     files.extend([
         ("status.json", output_of(Status::default(), target, Format::Json).await),
+        ("incidents.json", output_of(List::<Incidents>::default(), target, Format::Json).await),
         ("members.json", output_of(Members::default(), target, Format::Json).await),
         ("queues.json", output_of(Queues {}, target, Format::Json).await),
         ("limits.json", output_of(Limits {}, target, Format::Json).await),

@@ -3,17 +3,13 @@
 use clap::Args;
 use raftdeck_control::{
     cluster::{Row, Target, View},
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, faults::timed::place},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
+    read::faults::Listed,
     text::Table,
 };
-use raftdeck_shared::{
-    describe::fault_end,
-    faults::{effect, kind, words},
-    plain::plain,
-    wire::{Fault, FaultEffect, NodeStatus},
-};
-use serde_json::{Value, json};
+use raftdeck_shared::{ids::NodeId, wire::NodeStatus};
+use serde_json::json;
 
 use crate::Out;
 
@@ -40,47 +36,26 @@ async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
     let mut faults = Vec::new();
     for has_ended in [false, true] {
-        for (row, status) in view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))) {
+        for status in view.statuses() {
             let NodeStatus { faults: active, ended_faults: ended, .. } = status;
-            let known = if has_ended { ended } else { active };
-            faults.extend(known.iter().filter_map(|fault| to_json(&view, &row.name(), fault, has_ended)));
+            // A fault of a newer release has no kind that a script could know.
+            let known = if has_ended { ended } else { active }
+                .iter()
+                .filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));
+            faults
+                .extend(known.map(|fault| Listed::of(NodeId(status.node), fault, has_ended, &|id| view.name_of(id.0))));
         }
     }
     let silent = view.rows.iter().filter(|row| row.status.is_none());
     let unreachable: Vec<String> = silent.map(Row::name).collect();
     out.print(&json!({ "faults": faults, "unreachable": unreachable }), || {
-        let row = |fault: &Value| {
-            let mut row = TABLE.row(fault);
-            if fault["ended"].is_null() {
-                row.set("ended", format!("{} s", fault["left_ms"].as_u64().unwrap_or_default().div_ceil(1000)));
-            }
-            row
+        let row = |fault: &Listed| {
+            let left = fault.ended.map_or_else(|| format!("{} s", fault.left_ms.div_ceil(1000)), str::to_owned);
+            fault.row().field("what", &*fault.what).field("where", &*fault.place).field("ended", left)
         };
         let rows: Vec<_> = faults.iter().map(row).collect();
         let table = if rows.is_empty() { "no faults".to_owned() } else { TABLE.text(None, &rows) };
         let silent = unreachable.iter().map(|node| format!("{node}: not reachable"));
         std::iter::once(table).chain(silent).collect::<Vec<_>>().join("\n")
     })
-}
-
-/// None for a fault of a kind that this program does not know.
-fn to_json(view: &View, node: &str, fault: &Fault, has_ended: bool) -> Option<Value> {
-    let what = fault.spec?.fault?;
-    let measured = fault.effect.unwrap_or_default();
-    let effect = match has_ended && measured == FaultEffect::default() {
-        true => "nothing".into(),
-        false => effect(&what, &measured),
-    };
-    Some(json!({
-        "id": format!("{node}:{}", fault.id),
-        "node": node,
-        "kind": kind(&what),
-        "what": words(&what),
-        "where": place(node, &what, |id| view.name_of(id.0)),
-        "left_ms": if has_ended { 0 } else { fault.left_ms },
-        "ended": has_ended.then(|| fault_end(fault.end())),
-        "label": plain(&fault.label),
-        "effect": effect,
-        "measured": raftdeck_control::legacy::measured(measured),
-    }))
 }

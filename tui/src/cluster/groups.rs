@@ -2,17 +2,13 @@
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{
-        Row, Target, View,
-        groups::{Group, State},
-        quorum::Nodes,
-    },
+    cluster::{Row, Target, View, groups::Group},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
-    text::Table,
+    read,
+    text::{self, Table},
 };
 use raftdeck_shared::ids::NodeId;
-use serde_json::{Value, json};
 
 use crate::Out;
 
@@ -22,7 +18,7 @@ const GROUPS: Table<7> = Table {
         ("LEADER", "leader"),
         ("TERM", "term"),
         ("COMMIT", "commit"),
-        ("JOBS", "live_jobs"),
+        ("JOBS", "jobs"),
         ("REPLICAS", "replicas"),
         ("STATE", "state"),
     ],
@@ -52,49 +48,20 @@ impl Execute for Groups {
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?.listing_groups();
     let groups = view.groups();
-    out.print(&Vec::from_iter(groups.iter().map(|group| to_json(&view, group))), || {
+    let name = |id: NodeId| view.name_of(id.0);
+    out.print(&Vec::from_iter(groups.iter().map(|group| read::groups::to_json(&name, group))), || {
         let row = |group: &Group| {
-            let mut row = GROUPS.row(&to_json(&view, group));
-            row.set("replicas", names(&view, &group.replicas).join(" "));
-            row.set("state", state(&view, group));
+            let mut row = read::groups::row(&name, group).field("id", group.id.0);
+            row.set("state", read::groups::state(&name, group));
             row
         };
         let rows: Vec<_> = groups.iter().map(row).collect();
         let nodes: Vec<_> = view.rows.iter().filter_map(|row| node(&view, &groups, row)).collect();
-        format!("{}\n\n{}", GROUPS.text(out.columns, &rows), NODES.of(out.columns, &nodes))
+        format!("{}\n\n{}", GROUPS.text(out.columns, &rows), NODES.text(out.columns, &nodes))
     })
 }
 
-fn names(view: &View, nodes: &Nodes) -> Vec<String> {
-    nodes.iter().map(|node| view.name_of(node.0)).collect()
-}
-
-pub(super) fn to_json(view: &View, group: &Group) -> Value {
-    let name = |node: NodeId| view.name_of(node.0);
-    json!({
-        "id": group.id.0,
-        "leader": group.leader.map(name),
-        "term": group.term,
-        "replicas": names(view, &group.replicas),
-        "state": group.state.to_string(),
-        "missing": names(view, &group.missing),
-        "moving": group.moving.map(|(from, to)| json!({ "from": name(from), "to": name(to) })),
-        "commit": group.commit,
-        "live_jobs": group.live_jobs,
-    })
-}
-
-/// The state with its reasons: `degraded, n3 missing, moving from n3 to n5`.
-pub(crate) fn state(view: &View, group: &Group) -> String {
-    let parts = [
-        (group.state != State::Moving).then(|| group.state.to_string()),
-        (!group.missing.is_empty()).then(|| format!("{} missing", names(view, &group.missing).join(" "))),
-        group.moving.map(|(from, to)| format!("moving from {} to {}", view.name_of(from.0), view.name_of(to.0))),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
-}
-
-fn node(view: &View, groups: &[Group], row: &Row) -> Option<Value> {
+fn node(view: &View, groups: &[Group], row: &Row) -> Option<text::row::Row> {
     let id = NodeId(row.id()?);
     let replicas = groups.iter().filter(|group| group.replicas.contains(&id)).count();
     let life = match row.status {
@@ -103,11 +70,11 @@ fn node(view: &View, groups: &[Group], row: &Row) -> Option<Value> {
         None => "down",
     };
     let drain = view.draining().contains(&id.0).then_some(if replicas == 0 { ", drained" } else { ", draining" });
-    Some(json!({
-        "name": row.name(),
-        "zone": row.status.as_ref().map(|status| &status.zone),
-        "replicas": replicas,
-        "leaders": groups.iter().filter(|group| group.leader == Some(id)).count(),
-        "state": format!("{life}{}", drain.unwrap_or_default()),
-    }))
+    let leaders = groups.iter().filter(|group| group.leader == Some(id)).count();
+    let shown = text::row::Row::new(&id)
+        .name("name", &row.name())
+        .field("zone", row.status.as_ref().map(|status| &*status.zone))
+        .field("replicas", replicas as u64)
+        .field("leaders", leaders as u64);
+    Some(shown.field("state", format!("{life}{}", drain.unwrap_or_default())))
 }

@@ -20,7 +20,8 @@ use raftdeck_control::{
         folder::new_cluster_id,
         machines,
     },
-    text::{certificates::paths, count, duration, host, ms, shell_line, shell_path},
+    read::certificates::paths,
+    text::{count, duration, host, ms, shell_line, shell_path},
 };
 use raftdeck_shared::{
     cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings, check_name},

@@ -13,7 +13,10 @@ use raftdeck_control::{
     },
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
-    text::Table,
+    text::{
+        Table,
+        row::{Row, Value::Text},
+    },
 };
 use raftdeck_shared::{
     client::ClientError,
@@ -102,8 +105,10 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
 }
 
 fn print(reply: &MembersReply, out: &Out) -> Result<(), Failure> {
+    let storage = |m: &wire::Member| {
+        (!m.storage_id.is_empty()).then(|| m.storage_id.chars().take(STORAGE_SHORT).collect::<String>())
+    };
     let member = |m: &wire::Member| {
-        let storage = (!m.storage_id.is_empty()).then(|| m.storage_id.chars().take(STORAGE_SHORT).collect::<String>());
         json!({
             "id": m.node,
             "name": name(m),
@@ -111,7 +116,7 @@ fn print(reply: &MembersReply, out: &Out) -> Result<(), Failure> {
             "leader": m.node == reply.leader,
             "peer": plain(&m.peer),
             "api": plain(&m.api),
-            "storage": storage,
+            "storage": storage(m),
             "match": m.match_index,
             "lag": reply.last.saturating_sub(m.match_index),
             "heard_ms": m.heard_ms,
@@ -123,12 +128,19 @@ fn print(reply: &MembersReply, out: &Out) -> Result<(), Failure> {
     let leader = reply.members.iter().find(|m| m.node == reply.leader).map(name);
     let (term, settled) = (reply.term, reply.settled);
     out.print(&json!({ "leader": leader, "term": term, "settled": settled, "members": members }), || {
-        let row = |(json, member): (&Value, &wire::Member)| {
-            let mut row = TABLE.row(json);
-            row.set("note", notes(member, reply.leader));
-            row
+        let row = |member: &wire::Member| {
+            Row::new(&member.node)
+                .name("name", &member.name)
+                .field("id", member.node)
+                .field("role", role(member))
+                .field("api", &*member.api)
+                .field("peer", &*member.peer)
+                .field("storage", storage(member))
+                .field("match", member.match_index)
+                .field("lag", reply.last.saturating_sub(member.match_index))
+                .field("note", Text(notes(member, reply.leader)))
         };
-        let table = TABLE.text(out.columns, &members.iter().zip(&reply.members).map(row).collect::<Vec<_>>());
+        let table = TABLE.text(out.columns, &reply.members.iter().map(row).collect::<Vec<_>>());
         let change = if settled { "" } else { "; members are changing" };
         match &leader {
             Some(leader) => format!("{table}\nleader {leader} (term {term}){change}"),

@@ -4,7 +4,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
     cluster::{Row, View, one_node},
-    commands::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+    commands::{ActionKind, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, roles},
     failure::Failure,
 };
 use raftdeck_shared::plain::plain;
@@ -38,6 +38,8 @@ impl Execute for Reload {
                     nodes.push(json!({
                         "node": name, "added": reply.added, "changed": reply.changed, "removed": reply.removed,
                         "needs_restart": reply.needs_restart,
+                        "needs_majority": reply.needs_majority,
+                        "needs_apply": reply.needs_apply,
                     }));
                 }
                 Err(status) if status.code() == Code::Unimplemented => {
@@ -50,6 +52,21 @@ impl Execute for Reload {
             context.out.print(&json!({ "nodes": nodes }), || lines.join("\n"))?;
         }
         if errors.is_empty() { Ok(Outcome::PRINTED) } else { Err(errors.join("; ").into()) }
+    }
+}
+
+impl LivePreview for Reload {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let named = self.nodes.iter().map(|name| cluster.id(name)).collect::<Result<Vec<_>, _>>()?;
+        let nodes = if named.is_empty() { "all nodes".to_owned() } else { cluster.names(&named, ", ") };
+        Ok(Preview {
+            note: "Until the first `config apply`, a lower retention in a node's file deletes finished jobs.".into(),
+            ..Preview::new(
+                format!("Reload {nodes}?"),
+                cluster.describe(&cluster.network),
+                "each has the handlers and certificates of its own files",
+            )
+        })
     }
 }
 

@@ -3,15 +3,21 @@
 use clap::{ArgGroup, Args};
 use raftdeck_control::{
     cluster::CALL_WITHIN,
-    commands::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+    commands::{
+        ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview,
+        Roles, roles,
+    },
     failure::Failure,
-    text::{Table, count, row::Row},
+    text::{
+        Table, count,
+        row::{Row, Values, describe_values},
+    },
 };
 use raftdeck_shared::wire::{FreeShareRequest, Share, ShareUsage};
 use raftdeck_types::size;
 use serde_json::{Value, json};
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("limits").required(true).multiple(true)))]
 pub struct Set {
     /// Name of the user or the certificate
@@ -22,6 +28,44 @@ pub struct Set {
     /// Limit its unfinished jobs in each group [default: no limit]
     #[arg(long, value_name = "N", group = "limits")]
     jobs: Option<u64>,
+    #[command(flatten)]
+    merge: Merge,
+    #[arg(skip)]
+    condition: Condition<Share>,
+}
+
+impl Set {
+    /// Returns the share that the user has afterwards.
+    fn applied_to(&self, old: &Share) -> Share {
+        let kept = if self.merge.is_set { old } else { &Share::default() };
+        Share {
+            user: self.user.clone(),
+            memory_bytes: self.memory.or(kept.memory_bytes),
+            jobs: self.jobs.or(kept.jobs),
+        }
+    }
+}
+
+/// Reads what a user holds in each group.
+async fn usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure> {
+    let mut all = context.target()?.client_of_caller()?.shares(CALL_WITHIN).await?;
+    all.retain(|usage| usage.share.as_ref().is_some_and(|share| share.user == user));
+    Ok(all)
+}
+
+async fn current(context: &Context, user: &str) -> Result<Share, Failure> {
+    let mut shares = usage(context, user).await?.into_iter().filter_map(|usage| usage.share);
+    Ok(shares.find(|share| share.memory_bytes.is_some() || share.jobs.is_some()).unwrap_or_default())
+}
+
+fn values(share: &Share) -> Values<2> {
+    [("memory", share.memory_bytes.map(size::format)), ("jobs", share.jobs.map(|jobs| jobs.to_string()))]
+}
+
+fn preview(question: String, old: &Share, new: &Share) -> Preview {
+    let [now, after] = [old, new].map(|share| describe_values(values(share), "no share"));
+    let changes = if *old == Share::default() { Vec::new() } else { Difference::between(values(old), values(new)) };
+    Preview { changes, note: "What the user holds stays.".into(), ..Preview::new(question, now, after) }
 }
 
 fn bytes(text: &str) -> Result<u64, &'static str> {
@@ -33,7 +77,22 @@ impl Execute for Set {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        set(context, Share { user: self.user.clone(), memory_bytes: self.memory, jobs: self.jobs }).await
+        let old = if self.merge.is_set { current(context, &self.user).await? } else { Share::default() };
+        self.condition.check(&format!("the share of user {}", self.user), current(context, &self.user)).await?;
+        set(context, self.applied_to(&old)).await
+    }
+}
+
+impl BoundPreview for Set {
+    fn is_guarded(&self) -> bool {
+        true
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let old = current(context, &self.user).await?;
+        let mut preview = preview(format!("Set the share of user {}?", self.user), &old, &self.applied_to(&old));
+        preview.warnings = Merge::lifted_limits(&preview.changes);
+        Ok(Bound::to(preview, Set { condition: Condition::Unchanged(old), ..self.clone() }))
     }
 }
 
@@ -49,6 +108,17 @@ impl Execute for Remove {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         set(context, Share { user: self.user.clone(), ..Share::default() }).await
+    }
+}
+
+impl BoundPreview for Remove {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let old = current(context, &self.user).await?;
+        Ok(Bound::as_given(preview(format!("Remove the share of user {}?", self.user), &old, &Share::default())))
     }
 }
 
@@ -86,6 +156,25 @@ impl Execute for Free {
         let jobs = count(freed.jobs as usize, "job");
         let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);
         Ok(Outcome::new(&json!({ "user": self.user, "keys": freed.keys, "jobs": freed.jobs }), text))
+    }
+}
+
+impl BoundPreview for Free {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let usage = usage(context, &self.user).await?;
+        let memory = size::format(usage.iter().map(|group| group.memory_bytes).sum());
+        let jobs = count(usage.iter().map(|group| group.jobs as usize).sum(), "unfinished job");
+        let fate = if self.jobs { "are terminated, and so are their dependents" } else { "stay" };
+        let after = format!("its idempotency keys and unique periods are forgotten; its unfinished jobs {fate}");
+        Ok(Bound::as_given(Preview {
+            note: "A repeated submit then makes a second job.".into(),
+            undo: "none".into(),
+            ..Preview::new(format!("Free what user {} holds?", self.user), format!("{memory} of memory, {jobs}"), after)
+        }))
     }
 }
 

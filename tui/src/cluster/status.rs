@@ -7,23 +7,27 @@ use raftdeck_control::{
     cluster::{
         InGroup, Row, Target, View,
         diagnosis::{self, Finding, Kind},
-        groups::State,
+        groups::{State, stalled_ms},
     },
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
-    text::{Table, count, now_ms},
+    read::{
+        Reader, Routes, groups,
+        nodes::{Node, ms_of},
+        queues::{self, Queue},
+    },
+    text::{self, Table, count, now_ms},
 };
-use raftdeck_shared::{describe, ids::NodeId};
+use raftdeck_shared::{ids::NodeId, wire::QueueStatus};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::groups;
-use crate::{Out, jobs::queues};
+use crate::Out;
 
 /// The last columns to go are those by which a cluster is judged: which node, in which role, and how far it has applied.
 const NODES: Table<12> = Table {
     columns: [
-        ("NODE", "id"),
+        ("NODE", "node"),
         ("API", "api"),
         ("PEER", "peer"),
         ("PID", "pid"),
@@ -33,8 +37,8 @@ const NODES: Table<12> = Table {
         ("LAST", "last"),
         ("COMMIT", "commit"),
         ("APPLIED", "applied"),
-        ("FSYNC", "fsync_p99_ms"),
-        ("HASH", "state_hash"),
+        ("FSYNC", "fsync"),
+        ("HASH", "hash"),
     ],
     short: None,
     optional: &[2, 3, 11, 1, 6, 10, 5, 7, 8],
@@ -67,16 +71,19 @@ struct Report {
     /// A line for each group that is not ok.
     #[serde(skip)]
     group_lines: Vec<String>,
-    /// The learners of group 1 by name, if there are several groups.
     #[serde(skip)]
-    learners: Vec<String>,
+    node_rows: Vec<text::row::Row>,
     /// A line for each node that is draining or dead.
     #[serde(skip)]
     node_lines: Vec<String>,
     #[serde(serialize_with = "as_json")]
     problems: Vec<Finding>,
     faults: usize,
-    queues: Vec<Value>,
+    #[serde(serialize_with = "counts_as_json")]
+    queues: Vec<QueueStatus>,
+    /// A line for each group whose queues are missing.
+    #[serde(skip)]
+    missing_queues: Vec<String>,
     #[serde(skip)]
     other_queues: u64,
 }
@@ -111,9 +118,8 @@ fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<
     serializer.collect_seq(diagnosis::to_json(findings))
 }
 
-/// Milliseconds with one digit behind the point.
-fn ms_of(us: u64) -> f64 {
-    us.div_ceil(100) as f64 / 10.0
+fn counts_as_json<S: serde::Serializer>(all: &[QueueStatus], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(all.iter().map(queues::counts_json))
 }
 
 fn report(view: &View) -> Report {
@@ -128,18 +134,23 @@ fn report(view: &View) -> Report {
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
     let first = view.newest().and_then(|status| status.groups.first());
     let outages = match all.is_empty() {
+        true if is_led && stalled_ms(&network.voters, view.statuses()).is_some() => vec![State::Stalled],
         true if is_led => Vec::new(),
         true => vec![if share.is_majority() { State::Electing } else { State::NoQuorum }],
         false => all.iter().map(|group| group.state).filter(|state| !state.can_commit()).collect(),
     };
+    let name = |id: NodeId| view.name_of(id.0);
+    let nodes = Node::of_all(view);
+    let is_learner = |node: &Node<'_>| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
     Report {
         can_commit: outages.is_empty(),
         outages,
-        learners: first.iter().flat_map(|group| &group.learners).map(|id| view.name_of(*id)).collect(),
+        node_rows: nodes.iter().map(|node| node.raft_row(is_learner(node), &name)).collect(),
+        missing_queues: Vec::new(),
         node_lines: node_lines(view),
-        groups: all.iter().map(|group| groups::to_json(view, group)).collect(),
-        group_lines: not_ok.map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(view, group))).collect(),
-        nodes: view.rows.iter().map(|row| node(view, row)).collect(),
+        groups: all.iter().map(|group| groups::to_json(&name, group)).collect(),
+        group_lines: not_ok.map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(&name, group))).collect(),
+        nodes: nodes.iter().map(|node| node.to_json(&name)).collect(),
         leader: view.leader_id().map(|id| view.name_of(id)),
         term: leader.or_else(|| view.statuses().max_by_key(|s| s.term)).map_or(0, |status| status.term),
         quorum: Quorum { needed: share.needed(), up: share.have, ok: share.is_majority(), voters: share.of },
@@ -147,7 +158,7 @@ fn report(view: &View) -> Report {
         commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
         problems: Vec::new(),
         faults: view.statuses().map(|status| status.faults.len()).sum(),
-        queues: view.queues().iter().map(queues::to_json).collect(),
+        queues: view.queues().to_vec(),
         other_queues: view.most_applied().map_or(0, |status| status.other_queue_count),
     }
 }
@@ -157,33 +168,6 @@ fn node_lines(view: &View) -> Vec<String> {
     let draining = status.draining.iter().map(|id| format!("\n{} is draining", view.name_of(*id)));
     let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", view.name_of(*id)));
     draining.chain(dead).collect()
-}
-
-fn node(view: &View, row: &Row) -> Value {
-    let status = row.status.as_ref();
-    json!({
-        "id": row.name(), // as it was before there was a `name`
-        "name": row.name(),
-        "api": row.member.api,
-        "peer": row.member.peer,
-        "pid": status.map(|s| s.pid),
-        "up": status.is_some(),
-        "role": status.map(|s| describe::role(s.role())),
-        "term": status.map(|s| s.term),
-        "leader": status.filter(|s| s.leader != 0).map(|s| view.name_of(s.leader)),
-        "last": status.map(|s| s.last),
-        "commit": status.map(|s| s.commit),
-        "applied": status.map(|s| s.applied),
-        "state_hash": status.map(|s| format!("{:016x}", s.state_hash)),
-        "version": status.map(|s| &s.version),
-        "clock_ahead_ms": status.map(|s| s.clock_ahead_ms),
-        "memory": status.and_then(|s| s.memory).map(|memory| json!({
-            "budget_bytes": memory.budget_bytes, "used_bytes": memory.used_bytes, "limit_bytes": memory.limit_bytes,
-        })),
-        "disk_space": status.and_then(|s| s.disk_space),
-        "fsync_p50_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p50_us))),
-        "fsync_p99_ms": status.and_then(|s| Some(ms_of(s.fsync_latency?.p99_us))),
-    })
 }
 
 impl Report {
@@ -202,19 +186,7 @@ impl Report {
     }
 
     fn text(&self, columns: Option<usize>) -> String {
-        let row = |node: &Value| {
-            let mut row = NODES.row(node);
-            if node["role"].is_null() {
-                row.set("role", "down".to_owned());
-            } else if self.learners.contains(&row.cell("id")) {
-                row.set("role", "learner".to_owned());
-            }
-            if let Some(ms) = node["fsync_p99_ms"].as_f64() {
-                row.set("fsync_p99_ms", format!("{ms}ms"));
-            }
-            row
-        };
-        let nodes = NODES.text(columns, &self.nodes.iter().map(row).collect::<Vec<_>>());
+        let nodes = NODES.text(columns, &self.node_rows);
         let leader = match &self.leader {
             Some(leader) => format!("leader {leader} in term {}", self.term),
             None => format!("no leader (term {})", self.term),
@@ -222,7 +194,9 @@ impl Report {
         let Quorum { needed, up, ok, voters } = self.quorum;
         let quorum = match ok {
             true => format!("quorum: {up} of {voters} voters"),
-            false => format!("NO QUORUM: {up} of {voters} voters reach each other, {needed} are needed"),
+            false => {
+                format!("NO QUORUM: {up} of {voters} voters reach each other and store entries, {needed} are needed")
+            }
         };
         let mut words = format!("{nodes}\n{leader}; {quorum}");
         if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {
@@ -241,8 +215,10 @@ impl Report {
             words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
         }
         if !self.queues.is_empty() {
-            words += &format!("\n{}", queues::table(&self.queues, columns));
+            let all = Vec::from_iter(self.queues.iter().map(|queue| Queue::of_status(queue, None, 0)));
+            words += &format!("\n{}", queues::table(&all, columns));
         }
+        words += &self.missing_queues.concat();
         if self.other_queues > 0 {
             words += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
         }
@@ -283,12 +259,11 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
         row.status.take_if(|status| cluster_id.is_some_and(|id| id != status.cluster_id));
     }
     let mut report = Report { problems, ..report(&view) };
-    // If a group cannot be asked, its line in the report says why.
-    if !report.groups.is_empty()
-        && let Ok(all) = queues::all(target, &view).await
-    {
-        report.queues = all.iter().take(QUEUES_MAX).map(|(name, parts)| queues::sum(name, parts)).collect();
-        report.other_queues = all.len().saturating_sub(QUEUES_MAX) as u64;
+    if !report.groups.is_empty() {
+        let all = queues::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await?;
+        report.queues = all.found.iter().take(QUEUES_MAX).map(Queue::sum).collect();
+        report.other_queues = all.found.len().saturating_sub(QUEUES_MAX) as u64;
+        report.missing_queues = all.missing.iter().map(|missing| format!("\nqueues: {missing}")).collect();
     }
     out.print(&report, || report.text(out.columns))?;
     if let Some(outage) = report.outage() {

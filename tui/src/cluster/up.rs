@@ -12,12 +12,13 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
     cluster::{
-        ClusterArgs, View,
+        ClusterArgs, Target, View,
         ready::{self, Answer},
         target::DEFAULT_DIR,
     },
     commands::{
-        ActionKind, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
+        ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, Runs,
+        Shown, roles,
     },
     failure::Failure,
     launch::{CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports},
@@ -62,13 +63,23 @@ impl Execute for Up {
     const RUNS: Runs = Runs::InChild;
     const SHOWN: Shown = Shown::Page;
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::None
+    fn asks(&self) -> bool {
+        false
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         up(&context.cluster_args, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl LivePreview for Up {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview::new(
+            "Start the local nodes that are down?",
+            cluster.describe(&cluster.network),
+            "all local nodes run",
+        ))
     }
 }
 
@@ -96,7 +107,7 @@ pub struct NewCluster {
     /// Allow fault injection: kill, cut, link, disk, freeze, clock
     #[arg(long)]
     enable_faults: bool,
-    /// Run at classroom speed: an election takes seconds, slow enough to watch
+    /// Run in slow motion: timers and messages are slow enough to watch
     #[arg(long)]
     slow: bool,
     /// Encrypt all connections, and accept only callers with a certificate
@@ -200,7 +211,7 @@ impl NewCluster {
         }
         file.enable_faults = self.enable_faults;
         if self.slow {
-            file.timing = Timing::slow();
+            file.timing = Timing::slow_motion();
         }
         file.tls = self.tls_settings();
         self.extra_ports().try_for_each(|(extra, port)| extra.add(&mut file.nodes, port))?;
@@ -285,7 +296,8 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
     {
         return edit(&format!("uses ports from {port} on; to change them, edit"));
     }
-    if args.slow && file.timing != Timing::slow() {
+    // A folder of an earlier release has only the slow timers.
+    if args.slow && ![Timing::slow_motion(), Timing::slow()].contains(&file.timing) {
         return edit("does not run at classroom speed; to change that, edit [timing] in");
     }
     if let Some(handlers) = &args.handlers
@@ -368,17 +380,32 @@ impl Execute for Down {
     const RUNS: Runs = Runs::Uninterrupted;
     const SHOWN: Shown = Shown::Page;
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            after: "all local nodes are stopped, until `up`".into(),
-            loses_quorum: true,
-            ..Preview::default()
-        })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         down(&context.cluster_args, self.now, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Down {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let folder = Folder::open(&context.cluster_args.local_dir("down")?)?;
+        let running = folder.file.nodes.iter().filter(|node| folder.process(node).is_some());
+        let running = Vec::from_iter(running.map(|node| &*node.name));
+        let question = format!("Stop cluster {}?", Target::of_folder(&folder).name());
+        let now =
+            if running.is_empty() { "no node runs".to_owned() } else { format!("running: {}", running.join(", ")) };
+        let note =
+            if self.now { "Running jobs are released at once." } else { "Running jobs get some time to finish." };
+        Ok(Bound::as_given(Preview {
+            note: note.into(),
+            undo: "up".into(),
+            loses_quorum: true,
+            ..Preview::new(question, now, "all local nodes are stopped; their data is kept")
+        }))
     }
 }
 

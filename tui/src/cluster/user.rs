@@ -6,14 +6,15 @@ use clap::Args;
 use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
     commands::{
-        ActionKind, Bound, Condition, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Shown, roles,
+        ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview,
+        Roles, Shown, roles,
     },
     failure::Failure,
-    text::{
-        Table, count, day, duration, ms,
-        row::Row,
-        users::{describe_grant, role_list, user_row},
+    read::{
+        Reader,
+        users::{self, describe_grant, grant_values, role_list, user_json, user_row},
     },
+    text::{Table, count, day, duration, ms, now_ms, row::Row},
 };
 use raftdeck_shared::{
     identity::Role,
@@ -29,7 +30,7 @@ pub struct Set {
     /// Name of the user
     name: String,
     /// Roles of the user: viewer, submitter, worker, operator or admin
-    #[arg(long, value_name = "ROLE,..", value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "ROLE,..", value_delimiter = ',', required_unless_present = "merge")]
     role: Vec<Role>,
     /// Limit the user to these queues [default: all]
     #[arg(long, value_name = "QUEUE,..", value_delimiter = ',')]
@@ -37,46 +38,103 @@ pub struct Set {
     /// Limit the user to the keys with these prefixes [default: all keys; with --queue, only Celery's keys of those queues]
     #[arg(long, value_name = "PREFIX,..", value_delimiter = ',')]
     key_prefix: Vec<String>,
+    #[command(flatten)]
+    merge: Merge,
     #[arg(skip)]
     condition: Condition<Option<wire::User>>,
 }
 
 impl Set {
-    fn grant(&self) -> wire::Grant {
-        let mut grant =
-            wire::Grant { queues: self.queue.clone(), key_prefixes: self.key_prefix.clone(), ..Default::default() };
-        match &self.role[..] {
-            [role] if self.key_prefix.is_empty() => grant.role = role.to_string(),
+    /// Returns the rights that the user has afterwards.
+    fn applied_to(&self, old: Option<&wire::User>) -> Result<wire::Grant, Failure> {
+        let name = &self.name;
+        let kept = match old {
+            _ if !self.merge.is_set => wire::Grant::default(),
+            Some(user) if user.disabled => {
+                return Err(
+                    format!("user {name} is disabled; to enable it, name all its rights without --merge").into()
+                );
+            }
+            Some(user) => user.grant.clone().unwrap_or_default(),
+            None if self.role.is_empty() => {
+                return Err(format!("there is no user {name}; to add it, name its --role").into());
+            }
+            None => wire::Grant::default(),
+        };
+        let named_or = |named: &[String], kept: &[String]| if named.is_empty() { kept } else { named }.to_vec();
+        let roles = named_or(&Vec::from_iter(self.role.iter().map(Role::to_string)), kept.all_roles());
+        let mut grant = wire::Grant {
+            queues: named_or(&self.queue, &kept.queues),
+            key_prefixes: named_or(&self.key_prefix, &kept.key_prefixes),
+            ..Default::default()
+        };
+        match &roles[..] {
+            [role] if grant.key_prefixes.is_empty() => grant.role.clone_from(role),
             // An older leader refuses a grant without `role`. With it, that leader would ignore the prefixes.
-            roles => grant.roles = roles.iter().map(Role::to_string).collect(),
+            _ => grant.roles = roles,
         }
-        grant
+        Ok(grant)
     }
+}
+
+/// Names the rights that a user gains because an option was left out.
+fn widened(user: &wire::User, new: &wire::Grant) -> Vec<String> {
+    let name = &user.name;
+    if user.disabled {
+        return vec![format!("user {name} was disabled, and its certificates work again")];
+    }
+    let old = user.grant.clone().unwrap_or_default();
+    let mut warnings = Vec::new();
+    if !old.queues.is_empty() && new.queues.is_empty() {
+        warnings.push(format!("without --queue, user {name} may use all queues; --merge keeps its limits"));
+    }
+    if is_limited(&old) && !is_limited(new) {
+        warnings.push(format!("without --key-prefix, user {name} may use all keys"));
+    } else if !old.key_prefixes.is_empty() && new.key_prefixes.is_empty() {
+        warnings.push(format!(
+            "without --key-prefix, user {name} gets Celery's keys of its queues instead of its prefixes"
+        ));
+    }
+    warnings
+}
+
+fn is_limited(grant: &wire::Grant) -> bool {
+    !grant.queues.is_empty() || !grant.key_prefixes.is_empty()
 }
 
 impl Execute for Set {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let old = if self.merge.is_set { find(&context.target()?, &self.name).await? } else { None };
+        let grant = self.applied_to(old.as_ref())?;
+        let done = format!("has the {}", describe_grant(&grant));
+        change_user(context, &self.name, &self.condition, Change::Set(grant), &done).await
+    }
+}
+
+impl BoundPreview for Set {
+    fn is_guarded(&self) -> bool {
+        true
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
         let old = find(&context.target()?, &self.name).await?;
-        let preview = Preview {
-            question: format!("Set the role and the queues of user {}?", self.name),
-            now: summary(old.as_ref()),
-            after: format!("{}; also on open connections", describe_grant(&self.grant())),
-            ..Preview::default()
-        };
-        Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let grant = self.grant();
-        let done = format!("has the {}", describe_grant(&grant));
-        change_user(context, &self.name, &self.condition, Change::Set(grant), &done).await
+        let new = self.applied_to(old.as_ref())?;
+        let mut preview = Preview::new(
+            format!("Set the rights of user {}?", self.name),
+            summary(old.as_ref()),
+            format!("{}; also on open connections", describe_grant(&new)),
+        );
+        if let Some(user) = &old {
+            if !user.disabled {
+                preview.changes =
+                    Difference::between(grant_values(&user.grant.clone().unwrap_or_default()), grant_values(&new));
+            }
+            preview.warnings = widened(user, &new);
+        }
+        Ok(Bound::to(preview, Self { condition: Condition::Unchanged(old), ..self.clone() }))
     }
 }
 
@@ -105,23 +163,24 @@ impl Execute for Disable {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        change_user(context, &self.name, &self.condition, Change::Disable(true), "is disabled").await
+    }
+}
+
+impl BoundPreview for Disable {
+    fn is_guarded(&self) -> bool {
+        false
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
         let old = find(&context.target()?, &self.name).await?;
-        let preview = Preview {
-            question: format!("Disable user {}?", self.name),
-            now: summary(old.as_ref()),
-            after: "its tokens are revoked, and its certificates are refused".into(),
-            ..Preview::default()
-        };
-        Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        change_user(context, &self.name, &self.condition, Change::Disable(true), "is disabled").await
+        let preview = Preview::new(
+            format!("Disable user {}?", self.name),
+            summary(old.as_ref()),
+            "its tokens are revoked, and its certificates are refused",
+        );
+        Ok(Bound::to(preview, Self { condition: Condition::Unchanged(old), ..self.clone() }))
     }
 }
 
@@ -137,24 +196,36 @@ impl Execute for Remove {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let done = "is removed; `user disable` would also refuse its certificates";
+        change_user(context, &self.name, &self.condition, Change::Remove(true), done).await
+    }
+}
+
+impl BoundPreview for Remove {
+    fn is_guarded(&self) -> bool {
+        true
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
         let old = find(&context.target()?, &self.name).await?;
-        let preview = Preview {
-            question: format!("Remove user {}?", self.name),
-            now: summary(old.as_ref()),
-            after: "its tokens are revoked, and its certificates have their own role".into(),
-            ..Preview::default()
+        let restricts = |user: &wire::User| {
+            let grant = user.grant.clone().unwrap_or_default();
+            user.disabled || is_limited(&grant) || !grant.all_roles().contains(&Role::Admin.to_string())
         };
-        Ok(Bound { preview, command: Self { condition: Condition::Unchanged(old), ..self.clone() } })
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let done = "is removed; `user disable` would also refuse its certificates";
-        change_user(context, &self.name, &self.condition, Change::Remove(true), done).await
+        let warning = format!(
+            "a certificate named {} gets its own role for all queues and keys; `user disable` refuses it instead",
+            self.name
+        );
+        let preview = Preview {
+            warnings: Vec::from_iter(old.as_ref().is_some_and(restricts).then_some(warning)),
+            ..Preview::new(
+                format!("Remove user {}?", self.name),
+                summary(old.as_ref()),
+                "its tokens are revoked, and its certificates have their own role",
+            )
+        };
+        Ok(Bound::to(preview, Self { condition: Condition::Unchanged(old), ..self.clone() }))
     }
 }
 
@@ -172,8 +243,8 @@ impl Execute for CreateToken {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const SHOWN: Shown = Shown::Page;
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::None
+    fn asks(&self) -> bool {
+        false
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
@@ -181,6 +252,22 @@ impl Execute for CreateToken {
         let wire::TokenInfo { id, expires_ms } = reply.created.unwrap_or_default();
         let json = json!({ "user": self.user, "id": id, "token": reply.token, "expires_ms": expires_ms });
         Ok(Outcome::new(&json, plain(&reply.token)))
+    }
+}
+
+impl BoundPreview for CreateToken {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let user = find(&context.target()?, &self.user).await?;
+        let after =
+            format!("a further token has these rights until {}", day(now_ms().saturating_add(ms(self.valid_for))));
+        Ok(Bound::as_given(Preview {
+            undo: "token revoke".into(),
+            ..Preview::new(format!("Create a token for user {}?", self.user), summary(user.as_ref()), after)
+        }))
     }
 }
 
@@ -196,8 +283,16 @@ impl Execute for RevokeToken {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let RevokeToken { user, id } = self;
+        change(&context.target()?, user, Change::RevokeToken(id.clone())).await?;
+        Ok(Outcome::new(&json!({ "user": user, "id": id }), format!("token {id} of user {user} is revoked")))
+    }
+}
+
+impl BoundPreview for RevokeToken {
+    fn is_guarded(&self) -> bool {
+        false
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
@@ -205,20 +300,13 @@ impl Execute for RevokeToken {
         let tokens = find(&context.target()?, user).await?.unwrap_or_default().tokens;
         let token =
             tokens.iter().find(|token| token.id == *id).ok_or_else(|| format!("user {user} has no token {id}"))?;
-        let preview = Preview {
-            question: format!("Revoke token {id} of user {user}?"),
-            now: format!("it is valid until {}", day(token.expires_ms)),
-            after: "calls with this token are refused".into(),
-            ..Preview::default()
-        };
+        let preview = Preview::new(
+            format!("Revoke token {id} of user {user}?"),
+            format!("it is valid until {}", day(token.expires_ms)),
+            "calls with this token are refused",
+        );
         // A token never changes, so its id is all the condition that is needed.
-        Ok(Bound { preview, command: self.clone() })
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let RevokeToken { user, id } = self;
-        change(&context.target()?, user, Change::RevokeToken(id.clone())).await?;
-        Ok(Outcome::new(&json!({ "user": user, "id": id }), format!("token {id} of user {user} is revoked")))
+        Ok(Bound::as_given(preview))
     }
 }
 
@@ -236,7 +324,7 @@ const TABLE: Table<6> = Table {
 };
 
 async fn find(target: &Target, name: &str) -> Result<Option<wire::User>, Failure> {
-    let users = target.client_of_caller()?.users(CALL_WITHIN).await?.users;
+    let users = users::read(&Reader::of(target)?).await?;
     Ok(users.into_iter().find(|user| user.name == name))
 }
 
@@ -265,25 +353,23 @@ async fn change_user(
 
 async fn change(target: &Target, name: &str, change: Change) -> Result<wire::ChangeUserReply, Failure> {
     let request = wire::ChangeUserRequest { name: name.to_owned(), change: Some(change) };
-    Ok(target.client_of_caller()?.change_user(request, CALL_WITHIN).await?)
+    let reply = target.client_of_caller()?.change_user(request, CALL_WITHIN).await?;
+    if !reply.unconfirmed_nodes.is_empty() && reply.created.is_none() {
+        let nodes = plain(&reply.unconfirmed_nodes.join(", "));
+        target.caller.tell(&format!("not confirmed by {nodes}: the old rights apply there until it hears the leader"));
+    }
+    Ok(reply)
 }
 
 async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let users = target.client_of_caller()?.users(CALL_WITHIN).await?.users;
-    let (values, rows): (Vec<_>, Vec<_>) = users.into_iter().map(describe).unzip();
-    out.print(&json!({ "users": values }), || TABLE.text(out.columns, &rows))
+    let users = users::read(&Reader::of(target)?).await?;
+    let json = json!({ "users": Value::from_iter(users.iter().map(user_json)) });
+    out.print(&json, || TABLE.text(out.columns, &Vec::from_iter(users.iter().map(table_row))))
 }
 
-/// A user as JSON and as a row of the table.
-fn describe(user: wire::User) -> (Value, Row) {
-    let mut row = user_row(&user);
-    let grant = user.grant.unwrap_or_default();
-    let tokens: Vec<_> =
-        user.tokens.iter().map(|token| json!({ "id": token.id, "expires_ms": token.expires_ms })).collect();
-    let value = json!({
-        "name": user.name, "role": grant.role, "roles": grant.all_roles(), "disabled": user.disabled,
-        "queues": grant.queues, "key_prefixes": grant.key_prefixes, "tokens": tokens,
-    });
+fn table_row(user: &wire::User) -> Row {
+    let mut row = user_row(user);
+    let grant = user.grant.clone().unwrap_or_default();
     let tokens: Vec<_> =
         user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))).collect();
     if user.disabled {
@@ -291,5 +377,5 @@ fn describe(user: wire::User) -> (Value, Row) {
     }
     // The console counts the tokens, because it has a list of its own for them.
     row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });
-    (value, row)
+    row
 }

@@ -9,6 +9,7 @@
 //! a replica is left out. If that log has no healthy replica, corrupt jobs are left out. The file records all this, so that
 //! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
 
+mod room;
 mod rotation;
 
 use std::{
@@ -24,7 +25,13 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
     caller::Caller,
-    cluster::{CALL_WITHIN, Target, View, groups::State, members::name, one_node, view::log_end},
+    cluster::{
+        CALL_WITHIN, Target, View,
+        groups::{State, only},
+        members::name,
+        one_node,
+        view::log_end,
+    },
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
     progress::Progress,
@@ -42,6 +49,7 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
 
+use self::room::Room;
 use crate::Out;
 
 /// A command that takes longer says what it waits for.
@@ -52,6 +60,9 @@ const STATUS_WITHIN: Duration = Duration::from_secs(3);
 
 /// A group that seems to have no quorum gets this time to show that it has one.
 const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
+
+/// A node that sends no part for so long hangs.
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Most ids of corrupt jobs in a line.
 const IDS_SHOWN: usize = 5;
@@ -131,7 +142,7 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     // A file that is not complete is removed when this ends, also by a signal.
     let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };
     let mut draft = draft.with_context(|| name.clone())?;
-    let view = signals.or("backup", copy_all(target, draft.as_file_mut())).await?;
+    let view = signals.or("backup", copy_all(target, draft.as_file_mut(), &name)).await?;
     let headers = verify(draft.as_file_mut(), args).with_context(|| name.clone())?;
     let series = args.keep.map(|keep| rotation::Series::new(&args.file, &headers[0].cluster_id, keep as usize));
     let path = series.as_ref().map_or_else(|| args.file.clone(), |series| series.path_at(now_ms()));
@@ -152,7 +163,7 @@ async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
         return Err(Failure::Usage("a backup is binary: redirect stdout, or name a file".into()));
     }
     let mut file = tempfile::tempfile().with_context(no_temporary_file)?;
-    let view = copy_all(target, &mut file).await?;
+    let view = copy_all(target, &mut file, &no_temporary_file()).await?;
     let headers = verify(&mut file, args)?;
     file.rewind()?;
     // Other commands end silently when their reader leaves. Here that would pass off a truncated backup as a success.
@@ -277,15 +288,16 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
     }
 }
 
-/// Returns the nodes as they were at the start.
-async fn copy_all(target: &Target, file: &mut File) -> Result<View, Failure> {
+/// Returns the nodes as they were at the start. Errors of the file begin with `place`.
+async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View, Failure> {
     let view = View::gather_within(target, STATUS_WITHIN).await.reached()?.listing_groups();
     let groups = view.groups();
+    let room = Room::of(file, &view)?;
     let mut has_copy = false;
     for group in &groups {
         let target = Target { group: (groups.len() > 1).then_some(group.id), ..target.clone() };
         let within = if group.state >= State::NoQuorum { NO_QUORUM_WITHIN } else { CALL_WITHIN };
-        let is_copied = copy(&target, within, file).await.map_err(|why| match target.group {
+        let is_copied = copy(&target, within, file, place, &room).await.map_err(|why| match target.group {
             Some(group) => format!("group {}: {}", group.0, why.message()).into(),
             None => why,
         })?;
@@ -305,7 +317,13 @@ struct Source {
 }
 
 /// Appends one group. Asks one node after the other until one has sent everything. Returns false if none has a sound replica.
-async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Result<bool, Failure> {
+async fn copy(
+    target: &Target,
+    quorum_within: Duration,
+    file: &mut File,
+    place: &str,
+    room: &Room,
+) -> Result<bool, Failure> {
     let sources = match target.client_of_caller()?.members(quorum_within).await {
         Ok(members) => {
             let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
@@ -325,12 +343,15 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
         if source.request.without_corrupt_jobs && !corrupt.contains(&&source.name) {
             continue;
         }
-        let Err(why) = copy_from(target, source, file).await else {
+        let Err(why) = copy_from(target, source, file, room).await else {
             if source.request.with_log {
                 whys.iter().filter(|(node, _)| **node != source.name).for_each(|(_, why)| target.caller.tell(why));
             }
             return Ok(true);
         };
+        if why.is::<io::Error>() {
+            return Err(format!("{place}: {why}").into());
+        }
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
         let status = why.downcast_ref::<Status>();
@@ -355,7 +376,7 @@ async fn copy(target: &Target, quorum_within: Duration, file: &mut File) -> Resu
 /// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
 fn replicas(view: &View) -> Vec<Source> {
     let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
-    rows.retain(|(_, status)| status.last > 0 && !status.second_copy);
+    rows.retain(|(_, status)| status.last > 0 && !status.second_copy && !only(status).lacks_state);
     let mut asked =
         Vec::from_iter(rows.into_iter().flat_map(|(row, status)| [(row, status, false), (row, status, true)]));
     asked.sort_by_key(|(_, status, is_partial)| (Reverse((status.generation, log_end(status))), *is_partial));
@@ -404,7 +425,7 @@ fn in_order(members: &MembersReply) -> Vec<&Member> {
     order
 }
 
-async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow::Result<()> {
+async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Room) -> anyhow::Result<()> {
     let mut admin = one_node::admin(&target.credentials, &source.api)?;
     let first = async {
         let mut parts =
@@ -418,11 +439,14 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File) -> anyhow:
     if source.request.with_log {
         header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
     }
+    room.check(file, header.bytes)?;
     let (progress, mut done, total) = (Progress::new(&target.caller), 0, header.bytes);
     let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
     let what = format!("copying MB{group} from {}", source.name);
     file.write_all(&preface(target, header))?;
-    while let Some(part) = parts.message().await? {
+    while let Some(part) =
+        tokio::time::timeout(PART_TIMEOUT, parts.message()).await.context("it has stopped sending")??
+    {
         if let Some(Part::Data(bytes)) = part.part {
             file.write_all(&bytes)?;
             done += bytes.len() as u64;

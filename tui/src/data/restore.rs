@@ -22,7 +22,9 @@ use clap::Args;
 use raftdeck_control::{
     caller::Caller,
     cluster::ClusterArgs,
-    commands::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs},
+    commands::{
+        ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown,
+    },
     failure::Failure,
     launch::{CLUSTER_FILE, Folder, new_cluster_id},
     text::{count, ms, shell_path},
@@ -68,10 +70,35 @@ impl Execute for Restore {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
+    const SHOWN: Shown = Shown::Page;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         run(&context.cluster_args, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Restore {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let folder = match &self.data {
+            Some(data) => data.clone(),
+            None => context.cluster_args.local_dir("restore")?,
+        };
+        let of_stdin = if self.file == Path::new("-") { Some(copy_stdin()?) } else { None };
+        let source = of_stdin.as_ref().map_or(&*self.file, NamedTempFile::path);
+        let of_etcd = etcd::convert(source).map_err(|error| format!("{}: {error}", source.display()))?;
+        let headers = check(of_etcd.as_ref().map_or(source, |converted| converted.backup.path()))?;
+        let jobs = count(headers.iter().map(|header| header.jobs as usize).sum(), "job");
+        let now = if folder.exists() { "that folder exists" } else { "there is no such folder" };
+        let after = format!("a new cluster has {jobs} in {}, with the keys and users", count(headers.len(), "group"));
+        Ok(Bound::as_given(Preview {
+            note: "A restore never overwrites the data of a node.".into(),
+            ..Preview::new(format!("Restore {} into {}?", self.file.display(), folder.display()), now, after)
+        }))
     }
 }
 
@@ -200,7 +227,8 @@ fn count_users(path: &Path) -> Result<usize, BackupError> {
 /// The node of the cluster file that --cluster names, for a command with --data.
 pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFile, NodeEntry), Failure> {
     let path = cluster_args.cluster.as_ref();
-    let path = path.ok_or_else(|| Failure::Usage("--data needs --cluster with the new cluster's file".into()))?;
+    let path =
+        path.ok_or_else(|| Failure::Usage("--data needs --cluster with the file that the node will run with".into()))?;
     let file = ClusterFile::load(path)?;
     let node = file.node(name).cloned().ok_or_else(|| format!("{}: there is no node {name:?}", path.display()))?;
     if node.joins {

@@ -2,10 +2,11 @@
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::Target,
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
-    text::schedules,
+    read::{Reader, limits},
+    text::table::weighted,
 };
 use serde_json::{Value, json};
 
@@ -25,15 +26,23 @@ impl Execute for Limits {
 }
 
 async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let reply = target.client_of_caller()?.limits(CALL_WITHIN).await?;
-    let queues: Value = reply.queues.iter().map(schedules::limits_json).collect();
-    let waits: Value = reply.waits.iter().map(schedules::wait_json).collect();
-    out.print(&json!({ "queues": queues, "waits": waits, "applied": reply.applied }), || {
-        let limits = schedules::limits(&reply.queues, out.columns);
+    let read = limits::read(&Reader::of(target)?).await?;
+    let reply = &read.found;
+    let queues: Value = reply.queues.iter().map(limits::limits_json).collect();
+    let waits: Value = reply.waits.iter().map(limits::wait_json).collect();
+    read.print(out, json!({ "queues": queues, "waits": waits, "applied": reply.applied }), || {
+        let limits = limits::limits(&reply.queues, out.columns);
         if reply.waits.is_empty() {
             limits
         } else {
-            format!("{limits}\n\n{}", schedules::waits(&reply.waits, out.columns))
+            format!(
+                "{limits}\n\n{}",
+                weighted(
+                    limits::THROTTLED_COLUMNS,
+                    out.columns,
+                    &Vec::from_iter(reply.waits.iter().map(limits::wait_row))
+                )
+            )
         }
     })
 }

@@ -9,9 +9,10 @@ use raftdeck_control::{
         roles,
     },
     failure::Failure,
+    read::jobs::{self, in_list, whole},
     text::{
-        Table, add_bytes, clock, excerpt, job_details, job_due_ms, job_error, job_output, job_state, now_ms, span_ms,
-        values::date_time, zone::Zone,
+        Table, clock, excerpt, job_details, job_due_ms, job_error, job_output, job_state, now_ms, row::Value::Time,
+        zone::Zone,
     },
 };
 use raftdeck_shared::{ids::JobId, plain::plain, wire};
@@ -73,9 +74,9 @@ const TABLE: Table<9> = Table {
         ("QUEUE", "queue"),
         ("HANDLER", "handler"),
         ("ATTEMPT", "attempt"),
-        ("SUBMITTED", "submitted_at_ms"),
-        ("RAN", "started_at_ms"),
-        ("DUE (UTC)", "run_at_ms"),
+        ("SUBMITTED", "clock"),
+        ("RAN", "ran"),
+        ("DUE (UTC)", "runs at"),
         ("ERROR", "error"),
     ],
     short: None,
@@ -87,67 +88,6 @@ const ERROR_CHARS: usize = 60;
 
 /// Width of the column of labels, in cells.
 const LABEL: usize = 9;
-
-fn in_list(job: &wire::Job) -> Value {
-    json!({
-        "id": job.id,
-        "state": job_state(job.state),
-        "index": job.submit_index,
-        "queue": job.queue,
-        "handler": job.handler,
-        "priority": job.priority,
-        "attempt": job.attempt,
-        "max_attempts": job.max_attempts,
-        "submitted_at_ms": job.submitted_at_ms,
-        "run_at_ms": job.run_at_ms, "started_at_ms": job.started_at_ms,
-        "ended_at_ms": job.ended_at_ms,
-        "finished_at_ms": job.finished_at_ms,
-        "error": (!job.error.is_empty()).then_some(&job.error),
-    })
-}
-
-/// How long the last attempt ran, or has been running.
-fn ran(job: &wire::Job) -> Option<String> {
-    let end_ms = job.ended_at_ms.unwrap_or_else(now_ms);
-    Some(span_ms(end_ms.saturating_sub(job.started_at_ms?)))
-}
-
-/// A job with everything that is known of it.
-fn whole(job: &wire::Job, applied: u64) -> Value {
-    let event = |wire::JobEvent { at_ms, index, attempt, what, note }: &wire::JobEvent| json!({ "at_ms": at_ms, "index": index, "attempt": attempt, "what": what, "note": note });
-    let mut json = in_list(job);
-    add_bytes(&mut json, "result", job_output(job));
-    add_bytes(&mut json, "payload", Some(&job.payload));
-    json["completed_token"] = job.completed_token.into();
-    for (name, key) in [
-        ("unique_key", &job.unique_key),
-        ("key", &job.key),
-        ("batch", &job.batch),
-        ("schedule", &job.schedule),
-        ("cancelled_by", &job.cancelled_by),
-        ("wait_reason", &job.wait_reason),
-    ] {
-        if !key.is_empty() {
-            json[name] = key.as_str().into();
-        }
-    }
-    if !job.waits_for.is_empty() {
-        json["waits_for"] = job.waits_for.clone().into();
-    }
-    json["scheduled_at_ms"] = job.scheduled_at_ms.into();
-    json["weight"] = job.weight.into();
-    json["expires_at_ms"] = job.expires_at_ms.into();
-    json["needs"] = job.needs.clone().into();
-    json["dependents"] = job.dependents.clone().into();
-    if let Some(progress) = &job.progress {
-        let steps = Vec::from_iter(progress.steps.iter().map(|step| &step.name));
-        json["progress"] =
-            json!({ "done": progress.done, "total": progress.total, "steps": steps, "log": progress.log });
-    }
-    json["history"] = job.history.iter().map(event).collect();
-    json["applied"] = applied.into();
-    json
-}
 
 /// Describes a job with its history. Long payloads and outputs are cut.
 fn describe(job: &wire::Job) -> String {
@@ -193,18 +133,16 @@ async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure
     let last = reply.jobs.last().map_or(0, |job| job.id);
     let next = reply.more.then_some(if reply.next_before > 0 { reply.next_before } else { last });
     out.print(&json!({ "jobs": jobs, "applied": reply.applied, "more": reply.more, "next_before": next }), || {
-        let row = |(json, job): (&Value, &wire::Job)| {
-            let mut row = TABLE.row(json);
-            row.set("attempt", format!("{}/{}", job.attempt, job.max_attempts));
-            row.set("submitted_at_ms", clock(job.submitted_at_ms));
-            row.set("started_at_ms", ran(job).unwrap_or_else(|| "-".into()));
-            row.set("run_at_ms", job_due_ms(job).map_or_else(|| "-".into(), date_time));
-            row.set("error", row.cell("error").chars().take(ERROR_CHARS).collect());
-            row
+        let row = |job: &wire::Job| {
+            jobs::row(job, now_ms())
+                .field("clock", clock(job.submitted_at_ms))
+                .field("runs at", job_due_ms(job).map(Time))
+                .field("error", String::from_iter(plain(&job.error).chars().take(ERROR_CHARS)))
         };
-        let table = TABLE.text(out.columns, &jobs.iter().zip(&reply.jobs).map(row).collect::<Vec<_>>());
+        let table = TABLE.text(out.columns, &reply.jobs.iter().map(row).collect::<Vec<_>>());
         next.map_or(table.clone(), |next| format!("{table}\nmore: --before {next}"))
-    })
+    })?;
+    filter::describe_unavailable(&reply).map_or(Ok(()), |groups| Err(groups.into()))
 }
 
 async fn show(target: &Target, args: &ShowArgs, out: &Out) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     cluster::{CALL_WITHIN, Target},
-    commands::{ActionKind, Confirmation, Context, Execute, Impact, Outcome, Roles, Shown, roles},
+    commands::{ActionKind, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, Shown, roles},
     failure::Failure,
     load::{Load, News, Totals},
     signals::Signals,
@@ -36,13 +36,26 @@ impl Execute for LoadArgs {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const SHOWN: Shown = Shown::Page;
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::None
+    fn asks(&self) -> bool {
+        false
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         run(&context.target()?, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl LivePreview for LoadArgs {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let end = self
+            .length
+            .map_or("until it is stopped".to_owned(), |length| format!("for {}", values::format_duration(length)));
+        Ok(Preview::new(
+            "Submit test jobs?",
+            cluster.describe(&cluster.network),
+            format!("{} jobs a second arrive, {end}; some fail on purpose", self.rate),
+        ))
     }
 }
 

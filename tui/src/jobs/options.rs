@@ -81,14 +81,7 @@ pub(super) struct JobArgs {
 impl JobArgs {
     /// Returns the job without its payload. `at_ms` is its own time, if it has one.
     pub(super) fn job(&self, handler: &str, at_ms: Option<u64>) -> Result<NewJob, Failure> {
-        let waits = self.delay.or(at_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(values::now_ms()))));
-        if let Some(expires) = self.expires.filter(|expires| waits.is_some_and(|waits| waits > *expires)) {
-            let expires = values::format_duration(expires);
-            return Err(Failure::Usage(format!(
-                "the job could never run: --expires {expires} counts from now, and it is due later"
-            )));
-        }
-        Ok(NewJob {
+        let job = NewJob {
             handler: handler.to_owned(),
             queue: self.queue.clone(),
             priority: Some(self.priority.into()),
@@ -107,8 +100,18 @@ impl JobArgs {
             expires_ms: self.expires.map(ms),
             suspended: self.suspended,
             allow_unknown_handler: self.allow_unknown_handler,
-            ..NewJob::default()
-        })
+            // The commands that have these set them.
+            payload: Default::default(),
+            idempotency_key: String::new(),
+            fence: None,
+        };
+        if job.expires_before_due(values::now_ms()) {
+            let expires = values::format_duration(self.expires.unwrap_or_default());
+            return Err(Failure::Usage(format!(
+                "the job could never run: --expires {expires} counts from now, and it is due later"
+            )));
+        }
+        Ok(job)
     }
 
     fn after(&self) -> Vec<After> {

@@ -6,10 +6,16 @@ use clap::Args;
 use raftdeck_control::{
     cluster::CALL_WITHIN,
     commands::{
-        ActionKind, Bound, Cluster, Condition, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles,
+        ActionKind, Bound, BoundPreview, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview,
+        Roles, roles,
     },
     failure::Failure,
-    text::{Table, count_jobs, ms, row::Row, schedules, values},
+    read::{Reader, schedules},
+    text::{
+        Table, count_jobs, ms,
+        row::{Row, Values},
+        values,
+    },
 };
 use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, Timing};
 use raftdeck_shared::{
@@ -76,6 +82,24 @@ pub struct Add {
     condition: Definition,
 }
 
+impl Add {
+    fn schedule(&self, job: wire::NewJob, out: &Out) -> wire::Schedule {
+        wire::Schedule {
+            name: self.name.clone(),
+            cron: self.cron.clone(),
+            time_zone: self.time_zone.clone().unwrap_or_default(),
+            job: Some(job),
+            overlap: self.overlap.as_str().into(),
+            catch_up: self.catch_up.as_str().into(),
+            catch_up_ms: Some(ms(self.catch_up_within)),
+            jitter_ms: self.jitter.map_or(0, ms),
+            clock_change: self.clock_change.as_str().into(),
+            start_ms: self.start.map(|start| start.resolve("--start", out)),
+            end_ms: self.end.map(|end| end.resolve("--end", out)),
+        }
+    }
+}
+
 impl Execute for Add {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
@@ -84,32 +108,43 @@ impl Execute for Add {
         Some(&self.name)
     }
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        refuse_stdin(self.payload.as_deref())?;
-        Ok(Preview::default())
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (now, condition) = confirm(context, &self.name).await?;
-        let job = self.job.job(&self.handler, None)?;
-        let verb = if self.replace { "Replace" } else { "Add" };
-        let preview = Preview {
-            question: format!("{verb} schedule {}?", self.name),
-            now,
-            after: format!("{} at {}, queue {}", job.handler, self.cron, job.queue),
-            ..Preview::default()
-        };
-        Ok(Bound { preview, command: Self { condition, ..self.clone() } })
+    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
+        refuse_stdin(self.payload.as_deref())
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let client = checked_client(context, &self.name, &self.condition).await?;
         add(&client, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Add {
+    fn is_guarded(&self) -> bool {
+        self.replace
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let job = self.job.job(&self.handler, None)?;
+        let verb = if self.replace { "Replace" } else { "Add" };
+        let mut preview = Preview::new(
+            format!("{verb} schedule {}?", self.name),
+            now,
+            format!("{} at {}, queue {}", job.handler, self.cron, job.queue),
+        );
+        if let Condition::Unchanged(Some(old)) = &condition
+            && self.replace
+        {
+            // Stdin can be read only once, so `-` stands for itself here.
+            let payload = self.payload.clone().unwrap_or_default().into_encoded_bytes().into();
+            let new = self.schedule(wire::NewJob { payload, ..job }, &context.out);
+            preview.changes = Difference::between(settings(old), settings(&new));
+            let lifted = preview.changes.iter().filter(|change| change.new.is_none());
+            preview.warnings =
+                lifted.map(|change| format!("{} is left out, so the schedule loses it", change.name)).collect();
+        }
+        Ok(Bound::to(preview, Self { condition, ..self.clone() }))
     }
 }
 
@@ -121,11 +156,12 @@ impl Execute for List {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let client = context.target()?.client_of_caller()?;
-        let reply = client.schedules("", CALL_WITHIN).await?;
+        let read = schedules::read(&Reader::of(&context.target()?)?).await?;
+        let reply = &read.found;
         let all: Vec<Value> = reply.schedules.iter().map(schedules::schedule_json).collect();
         let json = json!({ "schedules": all, "applied": reply.applied });
-        Ok(Outcome::new(&json, schedules::schedules(&reply.schedules, context.out.columns)))
+        read.print(&context.out, json, || schedules::schedules(&reply.schedules, context.out.columns))?;
+        Ok(Outcome::PRINTED)
     }
 }
 
@@ -161,26 +197,24 @@ impl Execute for Pause {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (now, condition) = confirm(context, &self.name).await?;
-        let preview = Preview {
-            question: format!("Pause schedule {}?", self.name),
-            now,
-            after: "its times are left out until it is resumed".into(),
-            ..Preview::default()
-        };
-        Ok(Bound { preview, command: Self { condition, ..self.clone() } })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let client = checked_client(context, &self.name, &self.condition).await?;
         let reply = change(&client, &self.name, Change::Pause(self.note.clone())).await?;
         done(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }, &context.out)?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Pause {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let preview =
+            Preview::new(format!("Pause schedule {}?", self.name), now, "its times are left out until it is resumed");
+        Ok(Bound::to(preview, Self { condition, ..self.clone() }))
     }
 }
 
@@ -194,8 +228,8 @@ impl Execute for Resume {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::None
+    fn asks(&self) -> bool {
+        false
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
@@ -203,6 +237,21 @@ impl Execute for Resume {
         let reply = change(&client, &self.name, Change::Resume(true)).await?;
         done(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }, &context.out)?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Resume {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, _) = confirm(context, &self.name).await?;
+        Ok(Bound::as_given(Preview::new(
+            format!("Resume schedule {}?", self.name),
+            now,
+            "its next times get jobs again",
+        )))
     }
 }
 
@@ -218,26 +267,27 @@ impl Execute for Remove {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (now, condition) = confirm(context, &self.name).await?;
-        let preview = Preview {
-            question: format!("Remove schedule {}?", self.name),
-            now,
-            after: "the schedule and its history are gone; its jobs stay".into(),
-            ..Preview::default()
-        };
-        Ok(Bound { preview, command: Self { condition, ..self.clone() } })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let client = checked_client(context, &self.name, &self.condition).await?;
         let reply = change(&client, &self.name, Change::Remove(true)).await?;
         done(&self.name, &reply, "removed", &context.out)?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Remove {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let preview = Preview::new(
+            format!("Remove schedule {}?", self.name),
+            now,
+            "the schedule and its history are gone; its jobs stay",
+        );
+        Ok(Bound::to(preview, Self { condition, ..self.clone() }))
     }
 }
 
@@ -270,27 +320,6 @@ impl Execute for Backfill {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (now, condition) = confirm(context, &self.name).await?;
-        let range = self.range(&context.out);
-        let until_ms = range.until_ms.min(values::now_ms());
-        let preview = Preview {
-            question: format!("Backfill schedule {}?", self.name),
-            now,
-            after: format!(
-                "each of its times from {} to {} UTC has a job",
-                values::date_time(range.from_ms),
-                values::date_time(until_ms)
-            ),
-            ..Preview::default()
-        };
-        Ok(Bound { preview, command: Self { condition, confirmed_until_ms: Some(until_ms), ..self.clone() } })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let client = checked_client(context, &self.name, &self.condition).await?;
         let reply = change(&client, &self.name, Change::Backfill(self.range(&context.out))).await?;
@@ -299,7 +328,55 @@ impl Execute for Backfill {
     }
 }
 
+impl BoundPreview for Backfill {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (now, condition) = confirm(context, &self.name).await?;
+        let range = self.range(&context.out);
+        let until_ms = range.until_ms.min(values::now_ms());
+        let preview = Preview::new(
+            format!("Backfill schedule {}?", self.name),
+            now,
+            format!(
+                "each of its times from {} to {} UTC has a job",
+                values::date_time(range.from_ms),
+                values::date_time(until_ms)
+            ),
+        );
+        Ok(Bound::to(preview, Self { condition, confirmed_until_ms: Some(until_ms), ..self.clone() }))
+    }
+}
+
 const HISTORY: Table<2> = Table { columns: [("TIME (UTC)", "time"), ("JOB", "job")], short: None, optional: &[] };
+
+/// Returns the settings of a schedule. A payload may be a secret, so only its presence is shown.
+fn settings(schedule: &wire::Schedule) -> Values<17> {
+    let job = schedule.job.clone().unwrap_or_default();
+    let duration = |ms| values::format_duration(Duration::from_millis(ms));
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    [
+        ("cron", text(&schedule.cron)),
+        ("time-zone", text(&schedule.time_zone).filter(|zone| zone != "UTC")),
+        ("handler", text(&job.handler)),
+        ("queue", text(&job.queue)),
+        ("payload", (!job.payload.is_empty()).then(|| "set".to_owned())),
+        ("overlap", text(&schedule.overlap)),
+        ("catch-up", text(&schedule.catch_up)),
+        ("jitter", (schedule.jitter_ms > 0).then(|| duration(schedule.jitter_ms))),
+        ("start", schedule.start_ms.map(values::date_time)),
+        ("end", schedule.end_ms.map(values::date_time)),
+        ("priority", job.priority.map(|priority| priority.to_string())),
+        ("max-attempts", job.max_attempts.map(|attempts| attempts.to_string())),
+        ("timeout", job.timeout_ms.map(duration)),
+        ("expires", job.expires_ms.map(duration)),
+        ("key", text(&job.key)),
+        ("unique", job.unique.map(|unique| unique.key)),
+        ("needs", text(&job.needs.join(","))),
+    ]
+}
 
 /// Reads a schedule with its history.
 async fn find(client: &Client, name: &str) -> Result<Option<wire::ScheduleStatus>, Failure> {
@@ -346,19 +423,7 @@ async fn add(client: &Client, args: &Add, out: &Out) -> Result<(), Failure> {
     if Timing::parse(&args.cron).is_ok_and(|timing| Cron::has_unusual_question_mark(timing.expression)) {
         out.warn("--cron: `?` is read as `*`; it is usual only for the day of the month or of the week");
     }
-    let schedule = wire::Schedule {
-        name: args.name.clone(),
-        cron: args.cron.clone(),
-        time_zone: args.time_zone.clone().unwrap_or_default(),
-        job: Some(job),
-        overlap: args.overlap.as_str().into(),
-        catch_up: args.catch_up.as_str().into(),
-        catch_up_ms: Some(ms(args.catch_up_within)),
-        jitter_ms: args.jitter.map_or(0, ms),
-        clock_change: args.clock_change.as_str().into(),
-        start_ms: args.start.map(|start| start.resolve("--start", out)),
-        end_ms: args.end.map(|end| end.resolve("--end", out)),
-    };
+    let schedule = args.schedule(job, out);
     let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
     let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replace, session: None };
     let reply = client.call(request, CALL_WITHIN).await?;

@@ -22,9 +22,10 @@ use clap::{
 use raftdeck_control::{
     caller::Caller,
     cluster::{CALL_WITHIN, Target},
-    commands::{ActionKind, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    commands::{ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     failure::Failure,
     progress::Progress,
+    submission,
     text::{add_bytes, excerpt, job_output, job_state, values},
 };
 use raftdeck_jobs::{JobState, limits};
@@ -69,6 +70,9 @@ pub struct Submit {
     /// Submit only while this token holds the lock, e.g. `--fence nightly:$FENCE_TOKEN` under `lock nightly`
     #[arg(long, value_name = "LOCK:TOKEN", value_parser = fence)]
     fence: Option<Fence>,
+    /// Send the job to this node, once: without a retry, and without following a redirect to the leader
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["file", "bulk"], value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
     /// Wait for the job; fails unless it completes
     #[arg(long)]
     wait: bool,
@@ -85,18 +89,50 @@ impl Execute for Submit {
         Some(&self.handler)
     }
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::None
+    fn asks(&self) -> bool {
+        false
     }
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        refuse_stdin(self.payload.as_deref())?;
-        Ok(Preview::default())
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if let Some(node) = &self.node {
+            cluster.node(node)?;
+        }
+        refuse_stdin(self.payload.as_deref())
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         run(&context.target()?, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Submit {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let job = self.job.job(&self.handler, self.at.map(|at| at.resolve("--at", &context.out)))?;
+        let files = files(self, &context.out)?;
+        bulks(&files)?;
+        let cluster = Cluster::for_preview(&context.target()?).await?;
+        if let Some(node) = &self.node {
+            cluster.node(node)?;
+        }
+        let to_node = self.node.as_ref().map(|node| format!(" to {node}, once")).unwrap_or_default();
+        let waiting = cluster.queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.waiting());
+        let jobs = values::count(files.len().max(1), "job");
+        let note =
+            job.unique.map(|unique| format!("If a job holds the unique key {}: {}.", unique.key, unique.if_exists));
+        Ok(Bound::as_given(Preview {
+            note: note.unwrap_or_default(),
+            undo: "cancel".into(),
+            ..Preview::new(
+                format!("Submit {jobs} for handler {}{to_node}?", job.handler),
+                format!("queue {} has {waiting} waiting", job.queue),
+                format!("{jobs} more"),
+            )
+        }))
     }
 }
 
@@ -122,7 +158,11 @@ async fn run(target: &Target, args: &Submit, out: &Out) -> Result<(), Failure> {
     let wait = args.wait.then_some(args.within);
     if files.is_empty() {
         let job = NewJob { payload: payload(args.payload.as_deref(), &out.caller)?, ..template };
-        return finish(&client, &[(client.submit(job, CALL_WITHIN).await?, None)], wait, out).await;
+        let submitted = match &args.node {
+            Some(node) => submission::once(target, node, job).await?,
+            None => submission::with_retries(target, job).await?,
+        };
+        return finish(&client, &[(submitted, None)], wait, out).await;
     }
     let is_single = args.bulk.is_empty() && files.len() == 1;
     let mut waiting = Vec::new();
@@ -328,7 +368,8 @@ mod tests {
 
     #[test]
     fn submitted_jobs_have_exact_json() {
-        let submitted = Submitted { id: 17, state: JobState::Available.number().into(), index: 42, duplicate: false };
+        let submitted =
+            Submitted { id: 17, state: JobState::Available.number().into(), index: 42, ..Default::default() };
         let json = |ended, file| to_json(&submitted, ended, file).to_string();
         assert_eq!(json(None, None), r#"{"id":17,"state":"available","index":42}"#);
         let state = JobState::Completed.number().into();

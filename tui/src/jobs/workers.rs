@@ -2,10 +2,10 @@
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::Target,
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
-    text::schedules,
+    read::{Reader, workers},
 };
 use serde_json::{Value, json};
 
@@ -25,10 +25,11 @@ impl Execute for Workers {
 }
 
 async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let reply = target.client_of_caller()?.workers(CALL_WITHIN).await?;
-    let workers: Value = reply.workers.iter().map(schedules::worker_json).collect();
-    out.print(&json!({ "workers": workers, "applied": reply.applied }), || match reply.workers.is_empty() {
+    let read = workers::read(&Reader::of(target)?).await?;
+    let reply = &read.found;
+    let workers: Value = reply.workers.iter().map(workers::worker_json).collect();
+    read.print(out, json!({ "workers": workers, "applied": reply.applied }), || match reply.workers.is_empty() {
         true => "no worker has registered; nodes run jobs too, but register only if they have labels".into(),
-        false => schedules::workers(&reply.workers, out.columns),
+        false => workers::workers(&reply.workers, out.columns),
     })
 }

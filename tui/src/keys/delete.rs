@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_control::{
     cluster::InGroup,
     commands::{
-        ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles,
+        ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles,
         condition::changed_meanwhile, roles,
     },
     failure::Failure,
@@ -36,39 +36,6 @@ impl Execute for Delete {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let keys = self.group.select(context.target()?).await?.keys()?;
-        let Range { key, prefix } = &self.range;
-        let found = keys.range(pb::RangeRequest { limit: 1, ..self.range.keys().read() }).await?;
-        let mut preview = Preview {
-            after: "gone".into(),
-            note: "A client that holds a lock with a deleted key loses it.".into(),
-            undo: "none".into(),
-            deletes_all: *prefix && key.is_empty(),
-            ..Preview::default()
-        };
-        if *prefix {
-            let first = found.kvs.first().ok_or_else(|| format!("no key begins with {key:?}"))?;
-            preview.question = if key.is_empty() {
-                "Delete ALL keys?".into()
-            } else {
-                format!("Delete the keys that begin with {key}?")
-            };
-            preview.now =
-                format!("{}; the first is {}", count(usize::try_from(found.count)?, "key"), one_line(&first.key));
-        } else {
-            let only = found.kvs.first().ok_or_else(|| format!("there is no key {key:?}"))?;
-            preview.question = format!("Delete key {key}?");
-            preview.now = one_line(&only.value);
-        }
-        let counted_at = Some(found.header.unwrap_or_default().revision);
-        Ok(Bound { preview, command: Delete { counted_at, ..self.clone() } })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let keys = self.group.select(context.target()?).await?.keys()?;
         let deleted = match self.counted_at {
@@ -76,6 +43,39 @@ impl Execute for Delete {
             None => keys.delete(self.range.keys()).await?,
         };
         Ok(Outcome::new(&json!({ "deleted": deleted }), format!("{deleted} deleted")))
+    }
+}
+
+impl BoundPreview for Delete {
+    fn is_guarded(&self) -> bool {
+        self.range.prefix && self.range.key.is_empty()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        let Range { key, prefix } = &self.range;
+        let found = keys.range(pb::RangeRequest { limit: 1, ..self.range.keys().read() }).await?;
+        let deletes_all = self.is_guarded();
+        let (question, now) = if *prefix {
+            let question =
+                if deletes_all { "Delete ALL keys?".into() } else { format!("Delete the keys that begin with {key}?") };
+            let first = found.kvs.first().map(|first| format!("; the first is {}", one_line(&first.key)));
+            (question, count(usize::try_from(found.count)?, "key") + &first.unwrap_or_default())
+        } else {
+            (
+                format!("Delete key {key}?"),
+                found.kvs.first().map_or_else(|| "there is no such key".into(), |only| one_line(&only.value)),
+            )
+        };
+        let preview = Preview {
+            note: "A client that holds a lock with a deleted key loses it.".into(),
+            warnings: Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned())),
+            undo: "none".into(),
+            deletes_all,
+            ..Preview::new(question, now, "gone")
+        };
+        let counted_at = Some(found.header.unwrap_or_default().revision);
+        Ok(Bound::to(preview, Delete { counted_at, ..self.clone() }))
     }
 }
 

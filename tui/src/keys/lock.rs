@@ -5,10 +5,11 @@ use std::{ffi::OsString, time::Duration};
 use clap::Args;
 use raftdeck_control::{
     cluster::{InGroup, Target},
-    commands::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+    commands::{ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
     failure::Failure,
     text::duration,
 };
+use raftdeck_shared::client::KeyRange;
 
 use super::held::{self, Hold};
 
@@ -34,9 +35,23 @@ impl Execute for Lock {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
 
+    fn asks(&self) -> bool {
+        false
+    }
+
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         lock(&context.target()?, self).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Lock {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        Ok(Bound::as_given(preview(&self.group.select(context.target()?).await?, "lock", &self.name).await?))
     }
 }
 
@@ -62,9 +77,23 @@ impl Execute for Elect {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
 
+    fn asks(&self) -> bool {
+        false
+    }
+
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         elect(&context.target()?, self).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Elect {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        Ok(Bound::as_given(preview(&self.group.select(context.target()?).await?, "election", &self.name).await?))
     }
 }
 
@@ -85,4 +114,13 @@ async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
     let target = &group.select(target.clone()).await?;
     let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
     held::run(target, &Hold { key: name, limit: Some(1), value, ttl: *ttl, what }, command).await
+}
+
+async fn preview(target: &Target, kind: &str, name: &str) -> Result<Preview, Failure> {
+    let (keys, _) = target.keys()?.read_all(KeyRange::prefix(format!("{name}/"))).await?;
+    Ok(Preview::new(
+        format!("Wait for {kind} {name}?"),
+        format!("holders and waiters: {}", keys.len()),
+        "the command runs when it is its turn",
+    ))
 }

@@ -13,7 +13,7 @@ use raftdeck_control::{
     cluster::{InGroup, Target},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
     failure::Failure,
-    text::{Table, add_bytes},
+    text::{Table, add_bytes, row::Row},
 };
 use raftdeck_shared::{
     client::{KeyRange, Keys},
@@ -147,16 +147,34 @@ impl Execute for Services {
     }
 }
 
+#[derive(serde::Serialize)]
+struct Service {
+    service: String,
+    instance: String,
+    address: String,
+}
+
+impl Service {
+    fn row(&self) -> Row {
+        Row::default()
+            .name("service", &self.service)
+            .field("instance", &*self.instance)
+            .field("address", &*self.address)
+    }
+}
+
 /// Lists the services that are there.
 async fn services(target: &Target, out: &Out) -> Result<(), Failure> {
     let (found, _) = target.keys()?.read_all(KeyRange::prefix(SERVICES)).await?;
     let service = |key: &KeyValue| {
         let path = text(&key.key[SERVICES.len()..]);
         let (service, instance) = path.split_once('/').unwrap_or((&path, ""));
-        json!({ "service": service, "instance": instance, "address": text(&key.value) })
+        Service { service: service.to_owned(), instance: instance.to_owned(), address: text(&key.value) }
     };
-    let services: Vec<Value> = found.iter().map(service).collect();
-    out.print(&json!({ "services": services }), || TABLE.of(out.columns, &services))
+    let services: Vec<Service> = found.iter().map(service).collect();
+    out.print(&json!({ "services": services }), || {
+        TABLE.text(out.columns, &Vec::from_iter(services.iter().map(Service::row)))
+    })
 }
 
 fn text(bytes: &[u8]) -> String {

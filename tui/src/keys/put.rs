@@ -5,7 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use clap::Args;
 use raftdeck_control::{
     cluster::InGroup,
-    commands::{ActionKind, Bound, Cluster, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    commands::{ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     failure::Failure,
     text::{duration, excerpt::one_line},
 };
@@ -47,36 +47,11 @@ impl Execute for Put {
         Some(&self.key)
     }
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
         if !self.command.is_empty() {
             return Err("keys put runs no program from the console: use a shell".into());
         }
-        Ok(Preview::default())
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let keys = self.group.select(context.target()?).await?.keys()?;
-        let old = keys.get(self.key.clone()).await?;
-        let revision = old.as_ref().map_or(0, |old| old.mod_revision);
-        if let Some(wanted) = self.if_revision
-            && wanted != revision
-        {
-            return Err(self.not_at(wanted));
-        }
-        let mut preview = Preview {
-            question: format!("Write key {}?", self.key),
-            now: old.as_ref().map_or_else(|| "there is no such key".into(), |old| one_line(&old.value)),
-            after: one_line(self.value.as_bytes()),
-            ..Preview::default()
-        };
-        if old.is_some_and(|old| old.lease != 0) {
-            preview.note = "The key loses its lease, and no longer expires.".into();
-        }
-        Ok(Bound { preview, command: Put { if_revision: Some(revision), ..self.clone() } })
+        Ok(())
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
@@ -94,5 +69,31 @@ impl Execute for Put {
             Some(revision) => keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.not_at(revision))?,
         };
         Ok(Outcome::new(&json!({ "revision": revision }), format!("{key} written at revision {revision}")))
+    }
+}
+
+impl BoundPreview for Put {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        let old = keys.get(self.key.clone()).await?;
+        let revision = old.as_ref().map_or(0, |old| old.mod_revision);
+        if let Some(wanted) = self.if_revision
+            && wanted != revision
+        {
+            return Err(self.not_at(wanted));
+        }
+        let mut preview = Preview::new(
+            format!("Write key {}?", self.key),
+            old.as_ref().map_or_else(|| "there is no such key".into(), |old| one_line(&old.value)),
+            one_line(self.value.as_bytes()),
+        );
+        if old.is_some_and(|old| old.lease != 0) {
+            preview.note = "The key loses its lease, and no longer expires.".into();
+        }
+        Ok(Bound::to(preview, Put { if_revision: Some(revision), ..self.clone() }))
     }
 }

@@ -2,9 +2,10 @@
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, InGroup, Target, View, one_node},
-    commands::{ActionKind, Bound, Condition, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    cluster::{InGroup, Target},
+    commands::{ActionKind, Bound, BoundPreview, Condition, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     failure::Failure,
+    read::{Reader, keys},
     text::count,
 };
 use raftdeck_shared::wire::FindKeysRequest;
@@ -40,8 +41,18 @@ impl Execute for Revoke {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::Bound
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = self.group.select(context.target()?).await?;
+        let lease = format!("{:x}", self.lease);
+        self.condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
+        target.keys()?.revoke(self.lease).await?;
+        Ok(Outcome::new(&json!({ "lease": lease }), format!("lease {lease} revoked")))
+    }
+}
+
+impl BoundPreview for Revoke {
+    fn is_guarded(&self) -> bool {
+        false
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
@@ -52,37 +63,21 @@ impl Execute for Revoke {
             Attached::Unknown => "its keys are not counted: there are too many leases to search".into(),
         };
         let preview = Preview {
-            question: format!("Revoke lease {:x}?", self.lease),
-            now,
-            after: "the lease and its keys are gone; a lock that it held is free".into(),
             undo: "none".into(),
-            ..Preview::default()
+            ..Preview::new(
+                format!("Revoke lease {:x}?", self.lease),
+                now,
+                "the lease and its keys are gone; a lock that it held is free",
+            )
         };
-        Ok(Bound { preview, command: Revoke { condition: Condition::Unchanged(old), ..self.clone() } })
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = self.group.select(context.target()?).await?;
-        let lease = format!("{:x}", self.lease);
-        self.condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
-        target.keys()?.revoke(self.lease).await?;
-        Ok(Outcome::new(&json!({ "lease": lease }), format!("lease {lease} revoked")))
+        Ok(Bound::to(preview, Revoke { condition: Condition::Unchanged(old), ..self.clone() }))
     }
 }
 
 async fn attached(target: &Target, lease: i64) -> Result<Attached, Failure> {
-    let view = View::gather(target).await.reached()?;
-    let leader = view
-        .leader_id()
-        .and_then(|id| view.rows.iter().find(|row| row.id() == Some(id)))
-        .ok_or("there is no leader")?;
     let message =
         FindKeysRequest { words: vec![format!("{lease:x}")], without_keys: true, ..FindKeysRequest::default() };
-    let request = one_node::for_group(tonic::Request::new(message), target.group);
-    let mut admin = one_node::admin(&target.credentials, &leader.member.api)?;
-    let reply =
-        tokio::time::timeout(CALL_WITHIN, admin.find_keys(request)).await.map_err(|_| "the leader does not answer")?;
-    let found = reply.map_err(|status| one_node::why(&status))?.into_inner();
+    let found = keys::find(&Reader::of(target)?, target.group, message).await?;
     match found.leases.into_iter().find(|row| row.lease == lease) {
         Some(row) => Ok(Attached::Counted { keys: usize::try_from(row.key_count)?, first: row.first_key }),
         None if found.more_leases > 0 => Ok(Attached::Unknown),

@@ -14,7 +14,7 @@ use futures_util::future::LocalBoxFuture;
 use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, View, ready, temporary::Temporary},
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
+    commands::{self, ANYBODY, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown},
     failure::Failure,
     launch::{Folder, binary, new_file, ports, process},
     signals::Signals,
@@ -33,10 +33,38 @@ impl Execute for Bench {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::ChangesIfNamed;
     const RUNS: Runs = Runs::InShellOnly("the console would distort its figures");
+    const SHOWN: Shown = Shown::Page;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         run(&context.cluster_args, &self.args, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Bench {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let is_running = context.cluster_args.name_running();
+        raftdeck_bench::plan(&self.args, is_running).map_err(Failure::Usage)?;
+        if !is_running {
+            return Ok(Bound::as_given(Preview::new(
+                "Run a benchmark?",
+                "a throwaway cluster is started",
+                "that cluster is removed",
+            )));
+        }
+        let cluster = commands::Cluster::gather(&context.target()?).await?;
+        Ok(Bound::as_given(Preview {
+            note: "Its finished jobs count against retention, so older ones may be deleted.".into(),
+            ..Preview::new(
+                "Put the load of a benchmark on this cluster?",
+                cluster.describe(&cluster.network),
+                "other clients are slower until it ends",
+            )
+        }))
     }
 }
 

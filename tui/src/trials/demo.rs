@@ -44,7 +44,8 @@ const SECONDS_DEFAULT: u64 = 20;
 /// A new leader is elected within this time, also at classroom speed.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(30);
 
-const HINT: &str = "Try this: K kills the leader, 3 shows the election, 4 the jobs, ? all keys";
+const HINT: &str = "Try this: K kills the leader, E replays the election, 4 jobs, ? all keys";
+const HINT_SLOW: &str = "Try this: s submits a job, K kills the leader, x cuts it off, ? all keys";
 
 /// Jobs per second.
 const RATE: u32 = 5;
@@ -61,7 +62,7 @@ pub struct Demo {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     nodes: u8,
-    /// Run at classroom speed: an election takes seconds, slow enough to watch
+    /// Run in slow motion, without background jobs: timers and messages are slow enough to watch
     #[arg(long)]
     slow: bool,
     /// Stop after this many seconds [default: 20 without a terminal]
@@ -84,9 +85,10 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     let mut signals = Signals::listen().context("demo")?;
     let mut file = new_file(ports::free(usize::from(args.nodes))?);
     file.enable_faults = true;
-    file.executor.lease_ms = LEASE_MS;
     if args.slow {
-        file.timing = Timing::slow();
+        file.timing = Timing::slow_motion();
+    } else {
+        file.executor.lease_ms = LEASE_MS;
     }
     let nodes = Temporary::create("demo", None, &file)?;
     let target = Target::of_folder(&nodes.folder);
@@ -94,9 +96,15 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     if !io::stdout().is_terminal() || out.json {
         return signals.or("demo", narrate(&target, args, out)).await;
     }
-    let _shop = super::shop::start(Arc::new(target.client()?), RATE, LEASE_MS);
-    let _showcase = signals.or("demo", super::showcase::start(&target)).await?;
-    let console_args = &ConsoleArgs { hint: Some(HINT), ..console_args.clone() };
+    // In slow motion, the only jobs are those of the operator, so that each entry can be followed.
+    let _load = if args.slow {
+        None
+    } else {
+        let shop = super::shop::start(Arc::new(target.client()?), RATE, LEASE_MS);
+        Some((shop, signals.or("demo", super::showcase::start(&target)).await?))
+    };
+    let hint = if args.slow { HINT_SLOW } else { HINT };
+    let console_args = &ConsoleArgs { hint: Some(hint), ..console_args.clone() };
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     Ok(tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?)

@@ -7,6 +7,7 @@ use raftdeck_control::{
     failure::Failure,
     scenario::{library::Entry, throwaway},
     text::count,
+    verbs::Verbs,
 };
 use raftdeck_scenario::{
     part::Part,
@@ -14,13 +15,13 @@ use raftdeck_scenario::{
 };
 use raftdeck_sim::play;
 
-pub async fn markdown(entry: &Entry, seed: u64) -> Result<String, Failure> {
+pub async fn markdown(entry: &Entry, seed: u64, verbs: &Verbs) -> Result<String, Failure> {
     let (lesson, name) = (&entry.lesson, &entry.name);
     let mut page = Page::default();
     let (sender, lines) = mpsc::channel();
     let report = move |line: &Line| drop(sender.send(line.clone()));
     let played = match entry.needs_real_nodes() {
-        true => throwaway::test("learn", &entry.scenario, report).await,
+        true => throwaway::test("learn", verbs.clone(), &entry.scenario, report).await,
         false => play(&entry.scenario, seed, |_, line, _| report(line)).map_err(|error| error.to_string()),
     };
     played.map_err(|error| format!("{name}: {error}"))?;

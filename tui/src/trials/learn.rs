@@ -21,7 +21,8 @@ use raftdeck_control::{
         support, throwaway,
     },
     signals::Signals,
-    text::{Table, count, ms},
+    text::{Table, count, ms, row::Row},
+    verbs::Verbs,
 };
 use raftdeck_sim::{PlayError, play};
 use raftdeck_world::history::simulation::Simulation;
@@ -90,6 +91,9 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), 
         (None, Some(name)) => Some(library::find(name)?),
         (None, None) => None,
     };
+    if let Some(entry) = &chosen {
+        super::scenario_file::parse(&entry.name, &entry.text, &console_args.verbs, out)?;
+    }
     if let Some(entry) = chosen.as_ref().filter(|_| args.sim || args.svg.is_some()) {
         entry.scenario.check_simulated().map_err(|error| format!("{}: {}", entry.name, error.message))?;
     }
@@ -98,12 +102,12 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), 
             let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
             let mut lessons = chosen.map_or_else(library::lessons, |one| Ok(vec![one]))?;
             lessons.retain(|entry| !(args.sim && entry.needs_real_nodes()));
-            signals.or("learn", check(lessons, args.sim, out)).await
+            signals.or("learn", check(lessons, args.sim, &console_args.verbs, out)).await
         }
         None => list(&library::lessons()?, out),
         Some(entry) if args.print => {
             let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
-            let text = signals.or("learn", handout::markdown(&entry, SEED)).await?;
+            let text = signals.or("learn", handout::markdown(&entry, SEED, &console_args.verbs)).await?;
             out.print(&json!({ "name": entry.name, "markdown": text }), || text.trim_end().to_owned())
         }
         Some(entry) if let Some(picture) = &args.svg => {
@@ -131,9 +135,16 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
 }
 
 fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
-    let lessons: Vec<_> = lessons.iter().map(Entry::to_json).collect();
-    out.print(&lessons, || {
-        let table = TABLE.text(out.columns, &lessons.iter().map(|lesson| TABLE.row(lesson)).collect::<Vec<_>>());
+    let row = |entry: &Entry| {
+        Row::new(&entry.name)
+            .field("number", entry.number as u64)
+            .name("name", &entry.name)
+            .field("title", &*entry.lesson.title)
+            .field("minutes", entry.lesson.minutes().to_string())
+            .field("runs_on", entry.runs_on())
+    };
+    out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
+        let table = TABLE.text(out.columns, &lessons.iter().map(row).collect::<Vec<_>>());
         format!("{table}\n\nStart one with: raftdeck learn NAME")
     })
 }
@@ -142,14 +153,14 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
 const CLUSTERS_MAX: usize = 4;
 
 /// Runs lessons as tests, and prints how each of them ended.
-async fn check(lessons: Vec<Entry>, is_simulated: bool, out: &Out) -> Result<(), Failure> {
+async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
     let (all, mut failed) = (lessons.len(), 0);
     let tests = lessons.into_iter().map(|entry| async move {
         let start = Instant::now();
         let is_simulated = is_simulated || entry.lesson.simulated.is_some();
         let tested = match is_simulated {
             true => simulated(&entry).map_err(|error| error.to_string()),
-            false => throwaway::test("learn", &entry.scenario, |_| {}).await,
+            false => throwaway::test("learn", verbs.clone(), &entry.scenario, |_| {}).await,
         };
         (entry, is_simulated, tested.err(), start.elapsed())
     });
@@ -211,7 +222,7 @@ mod tests {
                 assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
                 continue;
             }
-            handout::markdown(&entry, SEED).await.unwrap();
+            handout::markdown(&entry, SEED, &Verbs::default()).await.unwrap();
             if entry.number <= played {
                 simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
             }

@@ -6,6 +6,7 @@ pub mod demo;
 pub mod handout;
 pub mod learn;
 pub mod scenario;
+mod scenario_file;
 mod shop;
 mod showcase;
 pub mod sim;

@@ -5,20 +5,23 @@ use std::time::Instant;
 use clap::Args;
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, View},
-    commands::{ActionKind, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles},
+    commands::{
+        ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
+    },
     failure::Failure,
     scenario::{
         library, play,
         support::{check, waits_for_leader},
     },
     signals::Signals,
-    text::{Table, count, ms},
+    text::{Table, count, ms, row::Row},
+    verbs::Verbs,
 };
 use raftdeck_scenario::statement::{Line, NodeAction, Scenario, Statement};
 use raftdeck_shared::{cluster::Timing, ids::NodeId};
 use serde_json::json;
 
-use crate::Out;
+use crate::{Out, with_console::WithConsole};
 
 #[derive(Debug, Args)]
 pub struct Run {
@@ -27,27 +30,58 @@ pub struct Run {
     scenario: Option<String>,
 }
 
-impl Execute for Run {
+impl Execute for WithConsole<Run> {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InChild;
     const SHOWN: Shown = Shown::Page;
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            after: "nodes are killed and cut off until it ends".into(),
-            loses_quorum: true,
-            ..Preview::default()
-        })
+    fn only_reads(&self) -> bool {
+        self.args.scenario.is_none()
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, self, &context.out).await?;
+        run(&context.cluster_args, &self.args, &self.console_args.verbs, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
 }
 
+impl BoundPreview for WithConsole<Run> {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let name = self.args.scenario.as_ref().ok_or("without a scenario, this command only lists them")?;
+        let scenario = Scenario::parse(&library::read(name)?).map_err(|error| format!("{name}: {error}"))?;
+        let cluster = Cluster::gather(&context.target()?).await?;
+        let statements = count(scenario.lines.iter().filter(|line| line.command.is_some()).count(), "statement");
+        let note = if destroys_data(&scenario) {
+            "It destroys the data of nodes."
+        } else {
+            "It may kill nodes and cut them off."
+        };
+        Ok(Bound::as_given(Preview {
+            note: note.into(),
+            undo: "up, and heal".into(),
+            loses_quorum: true,
+            ..Preview::new(
+                format!("Run scenario {name}?"),
+                cluster.describe(&cluster.network),
+                format!("as its {statements} leave the cluster"),
+            )
+        }))
+    }
+}
+
 const TABLE: Table<2> = Table { columns: [("SCENARIO", "name"), ("RUNS ON", "runs_on")], short: None, optional: &[1] };
+
+#[derive(serde::Serialize)]
+struct Listed {
+    name: &'static str,
+    rule: String,
+    runs_on: &'static str,
+}
 
 /// Lists the built-in scenarios.
 fn list(out: &Out) -> Result<(), Failure> {
@@ -60,20 +94,23 @@ fn list(out: &Out) -> Result<(), Failure> {
             } else {
                 "simulator"
             };
-            Ok(json!({ "name": name, "rule": rule.join(" "), "runs_on": runs_on }))
+            Ok(Listed { name, rule: rule.join(" "), runs_on })
         })
         .collect();
     let scenarios = scenarios?;
     out.print(&scenarios, || {
-        let rows: Vec<_> = scenarios.iter().map(|scenario| TABLE.row(scenario)).collect();
+        let rows: Vec<_> = scenarios
+            .iter()
+            .map(|scenario| Row::default().name("name", scenario.name).field("runs_on", scenario.runs_on))
+            .collect();
         format!("{}\n\nRun one with: raftdeck scenario NAME, or: raftdeck sim NAME", TABLE.text(out.columns, &rows))
     })
 }
 
-async fn run(cluster_args: &ClusterArgs, args: &Run, out: &Out) -> Result<(), Failure> {
+async fn run(cluster_args: &ClusterArgs, args: &Run, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
     let Some(name) = &args.scenario else { return list(out) };
     let text = library::read(name)?;
-    let scenario = Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))?;
+    let scenario = super::scenario_file::parse(name, &text, verbs, out)?;
     check(&scenario).map_err(|error| format!("{name}: {error}"))?;
     let target = &Target::find_named(cluster_args)?;
     fits(&scenario, &View::gather(target).await.reached()?).map_err(|why| format!("{name}: {why}"))?;
@@ -90,8 +127,9 @@ async fn run(cluster_args: &ClusterArgs, args: &Run, out: &Out) -> Result<(), Fa
     let print = move |line: &Line| {
         let _ = lines_out.note(&line.text); // A closed pipe does not end the scenario.
     };
-    let played =
-        async { play(target, scenario.lines.clone(), print).await.map_err(|error| format!("{name}: {error}")) };
+    let played = async {
+        play(target, verbs.clone(), scenario.lines.clone(), print).await.map_err(|error| format!("{name}: {error}"))
+    };
     let played = signals.or("scenario", played).await;
     out.note("the cluster stays as the scenario left it; `raftdeck up` and `raftdeck heal` repair it")?;
     played?;

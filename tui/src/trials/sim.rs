@@ -23,7 +23,6 @@ use raftdeck_control::{
     scenario::library,
     text::count,
 };
-use raftdeck_scenario::statement::Scenario;
 use raftdeck_shared::groups::GROUPS_MAX;
 use raftdeck_sim::{ANY_GROUPS, Outcome, SwarmOptions, run_seeds, shrink};
 use serde_json::json;
@@ -97,11 +96,11 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Fa
         (Some(file), seed) => {
             let (text, seed) = (library::read(file)?, seed.unwrap_or(1));
             let failed = |e: &dyn Display| format!("{file}: {e}");
+            let scenario = super::scenario_file::parse(file, &text, &console_args.verbs, out)?;
             if !has_console {
                 let transcript = raftdeck_sim::rewrite(&text, seed).map_err(|e| failed(&e))?;
                 return out.print(&transcript.lines().collect::<Vec<_>>(), || transcript.trim_end().to_owned());
             }
-            let scenario = Scenario::parse(&text).map_err(|e| failed(&e))?;
             simulation::of_scenario(scenario, seed, format!("raftdeck sim {file} --seed {seed}"))
         }
         (None, Some(seed)) if has_console && args.groups == 1 => {

@@ -34,7 +34,7 @@ fn what_is_no_backup_or_no_data_directory_is_refused() {
         call(&["restore", &file, "--dir", &new]),
         error(1, &format!("{file}: it is not a backup of Raftdeck, nor a snapshot of etcd"))
     );
-    let no_file = "--data needs --cluster with the new cluster's file";
+    let no_file = "--data needs --cluster with the file that the node will run with";
     assert_eq!(call(&["recover", "n1", "--data", &new]), error(2, no_file));
     assert!(!dir.path().join("new").exists());
 }

@@ -109,7 +109,13 @@ impl Scripted {
         if known.is_none() {
             script.submitted.push(job);
         }
-        wire::Submitted { id, state: wire::JobState::Available.into(), index: 42, duplicate: known.is_some() }
+        wire::Submitted {
+            id,
+            state: wire::JobState::Available.into(),
+            index: 42,
+            duplicate: known.is_some(),
+            ..Default::default()
+        }
     }
 }
 
@@ -125,7 +131,7 @@ impl Answers for Scripted {
 
     fn observe(&self, _: wire::ObserveRequest) -> Answer<BoxStream<'static, Event>> {
         let mut script = self.script.lock().unwrap();
-        let observations = wire::Observations { list: script.observations.drain(..).collect() };
+        let observations = wire::Observations { list: script.observations.drain(..).collect(), sent: Vec::new() };
         Ok(stream::iter([Event::Snapshot(script.status.clone()), Event::Observations(observations)]).boxed())
     }
 

@@ -172,7 +172,8 @@ fn a_simulation_without_a_terminal_prints_its_transcript() {
     assert_eq!(call(&["sim", file, "--seed", "3"]), ok("cluster 1\nexpect no leader"));
     assert_eq!(call(&["sim", file, "--json"]), ok("[\"cluster 1\",\"expect no leader\"]"));
     let (code, stdout, stderr) = call(&["sim", "--seed", "3", "--seconds", "1", "--nodes", "3"]);
-    assert_eq!((code, stderr.as_str()), (0, ""));
+    let is_progress = |line: &str| line.contains(" of 1 seeds after ");
+    assert!(code == 0 && stderr.lines().all(is_progress), "{code}: {stderr}");
     assert!(stdout.starts_with("1 seed, ") && stdout.ends_with("no invariant was broken\n"), "{stdout}");
 }
 

@@ -13,7 +13,8 @@ async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states()
     let fake = fake_leader(|script| script.retried = retried(JobState::Available, true, ""));
     let set_reply = |reply| fake.script.lock().unwrap().retried = reply;
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 is available now"));
-    let json = r#"{"id":7,"state":"available","index":60,"retry_of":null,"overrode":false,"dependents":[]}"#;
+    let json =
+        r#"{"id":7,"state":"available","index":60,"retry_of":null,"overrode":false,"dependents":[],"refusals":[]}"#;
     assert_eq!(call_at(&fake, &["retry", "7", "--json"]).await, ok(json));
     set_reply(retried(JobState::Available, false, ""));
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 was available already"));
@@ -45,7 +46,7 @@ async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
     let older = "a node runs a release without queries and bulk actions; upgrade the nodes first";
     assert_eq!(call_at(&fake, &["jobs", "--payload", "x"]).await, error(1, older));
     assert_eq!(call_at(&fake, &["retry", "--handler", "mail"]).await, error(1, older));
-    let empty = "--error is empty, which would select all jobs; expected a text";
+    let empty = "invalid value '' for '--error <TEXT>': it is empty, which would select all jobs; expected a text";
     assert_eq!(call_at(&fake, &["purge", "--error", ""]).await, error(2, empty));
     let wrong = "completed jobs cannot be retried, only discarded, cancelled, retryable, scheduled";
     assert_eq!(call_at(&fake, &["retry", "--state", "completed"]).await, error(2, wrong));

@@ -4,7 +4,9 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import subprocess
+import threading
 import time
 import urllib.request
 from pathlib import Path
@@ -16,7 +18,11 @@ PORTS = {"api": 7000, "peer": 7100, "http": 7200, "metrics": 7300}
 
 # The first screen names a problem within so many seconds, and drops it as soon after the remedy.
 DEADLINE = 30
+TREND_DEADLINE = 120
 PAUSE = 0.5
+
+# The start and the end of an incident are so close to the truth.
+TOLERANCE = 5
 
 # The timeouts are long, so that a busy machine causes no election.
 SETTINGS = """cluster_id = "drill"
@@ -79,8 +85,8 @@ class Stage(Cluster):
     def submit(self, count, handler="send_mail", queue="mail", **options):
         self.http("POST", "bulks", {"jobs": [{"handler": handler, "queue": queue, **options}] * count})
 
-    def claim(self, count, lease_ms=600_000):
-        claim = {"worker": "w-3", "handlers": ["send_mail"], "queues": ["mail"], "wait_ms": 10_000}
+    def claim(self, count, lease_ms=600_000, worker="w-3"):
+        claim = {"worker": worker, "handlers": ["send_mail"], "queues": ["mail"], "wait_ms": 10_000}
         return self.http("POST", "claims", {**claim, "max_jobs": count, "lease_ms": lease_ms})["jobs"]
 
     def work(self, count, outcome="ack", **fields):
@@ -130,18 +136,65 @@ class Stage(Cluster):
     def press(self, *keys):
         self.tmux("send-keys", *keys)
 
-    def shows(self, pattern):
-        deadline = time.monotonic() + DEADLINE
+    def shows(self, pattern, seconds=DEADLINE):
+        deadline = time.monotonic() + seconds
         while not re.search(pattern, screen := self.screen()):
             assert time.monotonic() < deadline, f"expected {pattern!r} in:\n{screen}"
             time.sleep(PAUSE)
 
-    def names(self, subject, cause):
+    def names(self, subject, cause, seconds=DEADLINE):
         """Opens the console, whose first problem must be this one."""
         self.open_console()
-        self.shows(rf"Problems.*\n│ [✗!] {subject} .*{cause}")
+        self.shows(rf"Problems.*\n│ [✗!] {subject} .*{cause}", seconds)
         if folder := os.environ.get("DRILL_SCREENS"):
             Path(folder, f"{self.name}.ansi").write_text(self.tmux("capture-pane", "-e", "-p", "-N"))
 
     def recovers(self):
         self.shows(r"\A.*no problems")
+
+    def repeat(self, action, pause):
+        """Repeats an action in the background, until the returned event is set."""
+        stop = threading.Event()
+
+        def loop():
+            while not stop.wait(pause):
+                with contextlib.suppress(OSError):
+                    action()
+
+        thread = threading.Thread(target=loop)
+        thread.start()
+        self.cleanup.callback(thread.join)
+        self.cleanup.callback(stop.set)
+        return stop
+
+    def worker(self, name, run):
+        """Starts a worker with one slot. `run` returns an error, or nothing."""
+
+        def step():
+            self.http("PUT", f"workers/{name}", {"handlers": ["send_mail"]})
+            for job in self.claim(1, worker=name):
+                fields = {"error": error} if (error := run()) else {}
+                self.http("POST", f"jobs/{job['id']}/{'fail' if error else 'ack'}", {"token": job["token"], **fields})
+
+        self.repeat(step, 0.01)
+
+    def follow_remedy(self):
+        """Runs each command of the first problem's remedy, as it is printed."""
+        commands = re.findall(r"`raftdeck (.*?)`", self.status()["problems"][0]["remedy"])
+        assert commands
+        for command in commands:
+            self.run(*shlex.split(command))
+
+    def remembers(self, subject, causes, began, ended=None):
+        """The problem ends, by default now, and is then one incident with its true times."""
+        ended = ended or time.time()
+        self.recovers()
+
+        def incidents():
+            listed = self.json("problems", "--since", "1h")["problems"]
+            own = [one for one in listed if one["object"] == subject and re.fullmatch(causes, one["cause"])]
+            return all(one["until_ms"] for one in own) and own
+
+        [incident] = until(incidents)
+        assert abs(incident["since_ms"] / 1000 - began) <= TOLERANCE, incident
+        assert abs(incident["until_ms"] / 1000 - ended) <= TOLERANCE, incident

@@ -14,21 +14,24 @@ from stage import NODES, port
 def test_killed_leader(stage):
     stage.start()
     node = stage.leader()
+    began = time.time()
     stage.run("kill", "--hard", node)
     stage.names(node, "down: connection refused")
     stage.shows("one more failure loses the quorum")
     stage.up()
-    stage.recovers()
+    stage.remembers(node, "closed_port", began)
 
 
 def test_lost_quorum(stage):
     stage.start()
+    began = time.time()
     for pid in [stage.pid("n2"), stage.pid("n3")]:
         os.kill(pid, signal.SIGKILL)
     stage.names("cluster", r"\ds +no quorum")
-    stage.shows("(?s)n2 .*down: .*n3 .*down: ")
+    stage.press("!")
+    stage.shows("(?s)n2 .*closed_port.*n3 .*closed_port")
     stage.up()
-    stage.recovers()
+    stage.remembers("cluster", "no_quorum", began)
 
 
 def test_stopped_process(stage):
@@ -46,28 +49,29 @@ def test_firewall(stage):
     stage.start()
     node = stage.follower()
     rule = ["INPUT", "-p", "tcp", "--dport", str(port(node, "peer")), "-j", "DROP"]
+    began = time.time()
     subprocess.run(["iptables", "-A", *rule], check=True)
     try:
         stage.names(node, "unreachable.*firewall")
     finally:
         subprocess.run(["iptables", "-D", *rule], check=True)
-    stage.recovers()
+    stage.remembers(node, "no_answer|cut_off", began)
 
 
 def test_partition(stage):
     stage.start()
     node = stage.leader()
     stage.run("cut", node)
-    stage.names(node, "cut off")
-    stage.run("heal")
+    stage.names("cluster", f"injected: cut {node}")
+    stage.follow_remedy()
     stage.recovers()
 
 
 def test_wrong_clock(stage):
     stage.start()
     stage.run("clock", "n2", "--offset", "5m")
-    stage.names("n2", r"clock is \d+ s ahead")
-    stage.run("heal")
+    stage.names("cluster", "injected: n2: clock")
+    stage.follow_remedy()
     stage.recovers()
 
 
@@ -75,7 +79,7 @@ def test_expiring_certificate(stage):
     stage.start('[tls]\ncertificates = "certs"\n')
     stage.run("cert", "node", "n2", "--days", "3")
     stage.names("n2", "certificate expires")
-    stage.run("cert", "node", "n2")
+    stage.follow_remedy()
     stage.recovers()
 
 
@@ -105,11 +109,13 @@ def test_hanging_disk(stage):
 def test_one_low_disk(stage):
     stage.use_small_disks()
     stage.start()
+    began = time.time()
     ballast = stage.fill_disk("n2")
     stage.names("n2", "low on disk space")
     assert "refused" not in stage.screen()
+    stage.follow_remedy()
     ballast.unlink()
-    stage.recovers()
+    stage.remembers("n2", "low_disk", began)
 
 
 def test_all_disks_low(stage):
@@ -117,7 +123,7 @@ def test_all_disks_low(stage):
     stage.start()
     ballasts = [stage.fill_disk(node) for node in NODES]
     stage.names("n1", "low on disk space")
-    stage.shows("writes are refused")
+    until(lambda: "writes are refused" in stage.call("status").stdout)
     for ballast in ballasts:
         ballast.unlink()
     stage.recovers()
@@ -127,7 +133,7 @@ def test_full_memory(stage):
     stage.start("[memory]\nbudget_mb = 64\n")
     until(lambda: stage.call("keys", "put", f"big/{time.time_ns()}{'k' * 120_000}", "v").returncode != 0, timeout=300)
     stage.names(r"n\d", "memory")
-    stage.shows("writes are refused")
+    until(lambda: "writes are refused" in stage.call("status").stdout)
     stage.run("down")
     stage.start("[memory]\nbudget_mb = 512\n")
     stage.recovers()
@@ -176,3 +182,44 @@ def test_console_without_a_certificate(stage):
     stage.open_console()
     stage.shows("access refused")
     stage.shows("certificate")
+
+
+def test_hanging_disk_and_dead_follower(stage):
+    stage.use_slow_disks()
+    stage.start()
+    stage.load()
+    hung = stage.follower()
+    dead = next(node for node in NODES if node not in (hung, stage.leader()))
+    stage.delay_fsync(hung, 600_000)
+    stage.cleanup.callback(stage.delay_fsync, hung, 0)
+    until(lambda: "NO QUORUM" in stage.run("kill", dead, "--dry-run").upper())
+    pid = stage.pid(dead)
+    began = time.time()
+    os.kill(pid, signal.SIGKILL)
+    stage.names("cluster", "no quorum")
+    assert stage.call("status").returncode == 1
+    time.sleep(10)
+    stage.delay_fsync(hung, 0)
+    ended = time.time()
+    stage.up()
+    # Of several groups, the dead node has led one.
+    stage.remembers("cluster", "commits_stalled" if stage.groups == 1 else "no_leader", began, ended)
+
+
+def test_crash_loop(stage):
+    stage.start()
+    for _ in range(3):
+        os.kill(stage.pid("n2"), signal.SIGKILL)
+        time.sleep(1)
+        stage.up()
+    stage.names("n2", "has crashed 3 times")
+
+
+def test_expiring_token(stage):
+    stage.start('[tls]\ncertificates = "certs"\n')
+    stage.run("user", "set", "shop", "--role", "worker")
+    began = time.time()
+    stage.run("token", "create", "shop", "--for", "3d")
+    stage.names("shop", "token expires")
+    stage.follow_remedy()
+    stage.remembers("user shop", "token_expires", began)

@@ -322,7 +322,7 @@ async fn a_recovery_takes_the_sound_one_of_two_equal_replicas() {
 async fn a_recovery_passes_over_a_replica_that_fails_unless_that_costs_a_job() {
     let (cluster, payload) = equal_replicas().await;
     let path = cluster.path("n2").join("state.db");
-    let root = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'payloads'";
+    let root = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'key_values'";
     let state = tokio_rusqlite::rusqlite::Connection::open(&path).unwrap();
     let at: u32 = state.query_row(root, [], |row| row.get(0)).unwrap();
     drop(state);

@@ -100,7 +100,9 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     let is_drawn = |screen: &str| screen.contains(&title) && !votes(screen).is_empty();
     let election = terminal.until("the votes", is_drawn);
     terminal.keys(&["7"]);
-    terminal.until("the incident", |screen| screen.contains(&format!("{} lost", leader.name)));
+    terminal.until("the incident", |screen| {
+        screen.lines().any(|line| line.contains(&leader.name) && line.contains("ongoing"))
+    });
 
     cluster.up();
     let output = cluster.call(&["add", "n4"]);

@@ -118,8 +118,11 @@ fn commands_share_the_process_but_not_the_terminal() {
     shows(&terminal, "2 jobs as of log index");
     terminal.run(&format!(":doctor --output {}", cluster.path("report").display()));
     shows(&terminal, "Look at them before");
+    terminal.run(":down");
+    shows(&terminal, "type down to continue");
+    terminal.keys(&["C-c"]);
     terminal.run(":bindings");
-    shows(&terminal, "kill the node under the cursor (off with");
+    shows(&terminal, "or the one under the cursor (off with");
     terminal.run(":sim no-such-scenario");
     shows(&terminal, "it ended with exit status: 1");
 
@@ -147,6 +150,10 @@ async fn the_editor_gets_the_keys_and_its_lines_become_the_payload() {
     terminal.until("the console", |screen| screen.contains("LIVE"));
     terminal.keys(&["s", "echo", "Tab", "C-o"]);
     terminal.until("the editor", |screen| screen.contains("editing"));
+    terminal.keys(&["C-c"]);
+    shows(&terminal, "the field is unchanged");
+    terminal.keys(&["C-o"]);
+    terminal.until("the editor again", |screen| screen.matches("editing").count() == 2);
     terminal.keys(&["a:", "Enter", "  b: 1", "Enter", "C-d"]);
     terminal.until("the form", |screen| screen.contains(r"a:\n  b: 1"));
     terminal.keys(&["Enter"]);

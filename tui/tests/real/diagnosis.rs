@@ -87,3 +87,46 @@ async fn tls_at_one_end_only() {
     seen_by_n1(&with, "tls_mismatch").await;
     seen_by_n1(&without, "tls_mismatch").await;
 }
+
+#[tokio::test]
+async fn a_follower_that_stores_nothing_makes_no_quorum() {
+    let cluster = Cluster::with_options("--nodes 3 --enable-faults");
+    let leader = cluster.wait_for_leader().await;
+    let [deaf, other] = [0, 1].map(|place| leader.peers[place].node);
+    cluster.run(&format!("disk n{deaf} --stall 5m --for 5m"));
+    cluster.run("submit echo");
+    cluster.leader_until("the stalled follower", |leader| leader.stalled_nodes == [deaf]).await;
+    assert!(cluster.run(&format!("kill n{other} --dry-run")).contains("NO QUORUM"));
+    cluster.run(&format!("kill n{other} --hard"));
+    wait_for("the exit code", WITHIN, async || wanted(cluster.call(&["status"]), |status| status.code == 1)).await;
+}
+
+#[tokio::test]
+async fn a_problem_and_the_maximum_wait_outlast_a_restart_and_the_remedy_ends_the_incident() {
+    let cluster = Cluster::start(3, "");
+    cluster.run("limit reports --max-wait 2h --waiting 1");
+    cluster.run("submit echo --queue reports --delay 1h");
+    let problem = async |line: &[&str], has_ended: bool| {
+        let find = async || {
+            let listed: Value = serde_json::from_str(&cluster.call(line).out)?;
+            let mut all = listed["problems"].as_array().cloned().unwrap_or_default();
+            all.retain(|problem| problem["cause"] == "queue_full");
+            wanted(all, |all| all.len() == 1 && all[0]["until_ms"].is_u64() == has_ended)
+        };
+        wait_for("the problem", WITHIN, find).await.remove(0)
+    };
+    let before = problem(&["problems", "--json"], false).await;
+    for node in ["n1", "n2", "n3"] {
+        wait_for("its copy", WITHIN, async || {
+            wanted(fs::read_to_string(cluster.path(node).join("node.log"))?, |log| log.contains("submits are refused"))
+        })
+        .await;
+    }
+    cluster.run("down");
+    cluster.up();
+    assert_eq!(problem(&["problems", "--json"], false).await["since_ms"], before["since_ms"]);
+    assert!(cluster.run("limits").contains("2h"));
+    let command = Vec::from_iter(before["command"].as_array().unwrap().iter().map(|word| word.as_str().unwrap()));
+    assert_eq!(cluster.call(&command).code, 0);
+    assert_eq!(problem(&["problems", "--since", "1h", "--json"], true).await["since_ms"], before["since_ms"]);
+}

@@ -37,7 +37,7 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
     low("n1");
     wait_for("n1 to report it", WITHIN, async || {
         wanted(cluster.call(&["status"]), |status| {
-            status.out.contains("\nn1: low on disk space: 0 MB free, the limit is ")
+            status.out.contains("\n  as a result, n1: low on disk space: 0 MB free, the limit is ")
         })
     })
     .await;

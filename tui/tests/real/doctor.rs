@@ -21,7 +21,7 @@ fn a_report_has_the_state_and_the_logs_but_no_secrets() {
         assert!(!text.contains("hunter2") && !text.contains("PRIVATE KEY"), "{name}: {text}");
         assert!(!text.contains("error: "), "{name}: {text}");
     }
-    assert!(files.len() == 11 && read("nodes.log").contains("n1 is up") && read("cluster.toml").contains("\"true\""));
+    assert!(files.len() == 12 && read("nodes.log").contains("n1 is up") && read("cluster.toml").contains("\"true\""));
     let status: serde_json::Value = serde_json::from_str(&read("status.json")).unwrap();
     assert_eq!(status["leader"], "n1");
     assert_eq!(cluster.call(&["doctor", "--output", folder.to_str().unwrap()]).code, 1, "it overwrites nothing");

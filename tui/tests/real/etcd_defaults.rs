@@ -81,6 +81,7 @@ async fn a_page_a_transaction_and_a_delete_may_be_large() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_takes_bursts_and_many_streams() {
     const BURST: usize = 5_000;
+    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_etcd(3);
     let follower = usize::from(cluster.wait_for_leader().await.node == 1);
     let channel = connect(&cluster, follower);

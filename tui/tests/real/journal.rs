@@ -10,6 +10,7 @@ async fn a_console_shows_a_failover_from_before_the_restart_of_all_nodes() {
     let old = cluster.wait_for_leader().await;
     cluster.run(&format!("kill {}", old.name));
     let new = cluster.leader_until("a new leader", |leader| leader.term > old.term).await;
+    cluster.until("problems --since 1h", "closed_port").await;
     cluster.run(&format!("restart {}", old.name));
     cluster.run("down");
     cluster.up();
@@ -20,7 +21,9 @@ async fn a_console_shows_a_failover_from_before_the_restart_of_all_nodes() {
     terminal.keys(&["/", "becomes leader", "Enter"]);
     terminal.until("the election", |screen| screen.contains(&format!("{} becomes leader of T{}", new.name, new.term)));
     terminal.keys(&["7"]);
-    terminal.until("the incident", |screen| screen.contains(&format!("{} lost", old.name)));
+    terminal.until("the incident", |screen| {
+        screen.lines().any(|line| line.contains(&old.name) && line.contains("was down"))
+    });
     terminal.keys(&["5", "w"]);
     terminal.until("the graphs", |screen| screen.contains("Finished jobs/s") && screen.contains("last 1h"));
 }

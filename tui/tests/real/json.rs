@@ -36,10 +36,14 @@ const NOT_SHOWN: &[&str] = &[
     "faults unreachable[]",
     "groups [].missing[]",
     "heal unreachable[]",
+    "incidents incidents[]",
     "init settings[]",
     "job cancelled_by",
     "job progress",
     "job schedule",
+    "leases leases[]",
+    "locks locks[]",
+    "problems problems[]",
     "purge purged",
     "purge unfinished",
     "queues queues[].handlers[]",
@@ -48,6 +52,7 @@ const NOT_SHOWN: &[&str] = &[
     "recover file",
     "recover generation",
     "recover group",
+    "recover merged[]",
     "recover passed_over",
     "recover recovered",
     "recover set_aside[]",
@@ -55,13 +60,16 @@ const NOT_SHOWN: &[&str] = &[
     "restart nodes[]",
     "restore incomplete_groups[]",
     "retry dependents[]",
+    "retry refusals[]",
     "schedule [].skipped",
     "schedule schedules[].payload",
     "schedule schedules[].payload_base64",
     "sim violations[]",
     "status problems[]",
+    "throttled throttled[]",
     "up started[]",
     "watch what",
+    "watches watches[]",
 ];
 
 /// Reads the tables of the page, by the command in the heading above them.
@@ -130,6 +138,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run("submit echo hi --wait");
     run("reload");
     run("submit fail no --max-attempts 1 --wait");
+    run("errors");
     run(&format!("submit echo --file {} --wait", path("payload")));
     run(&format!("submit later --bulk {} --delay 1h", path("payload")));
     // Not a queue of `load` and `chaos`: they would wait in vain for its jobs.
@@ -177,20 +186,25 @@ async fn the_documented_fields_are_those_that_are_printed() {
     run(&format!("chaos --seed 1 --for 100ms --leader-within 30s --report {}", path("report.html")));
     let leader = cluster.wait_for_leader().await.name;
     let follower = if leader == "n1" { "n2" } else { "n1" };
-    run(&format!("timeout {follower}"));
     run(&format!("transfer {follower}"));
+    // After the transfer: a node that asks for pre-votes does not take over.
+    run(&format!("timeout {leader}"));
     run(&format!("kill {follower}"));
     run(&format!("restart {follower}"));
     cluster.wait_for_leader().await;
     run("add n4");
     run("remove n4");
     run("audit");
+    for line in ["nodes", "problems", "entries", "incidents", "throttled", "locks", "leases", "watches"] {
+        run(line);
+    }
     run("cert all");
     run("cert check");
     run(&format!("init a b c --output {}", path("machines")));
     run("cert client alice --role viewer");
     run(&format!("doctor --output {}", path("doctor")));
     run(&format!("backup {}", path("backup")));
+    run("backups");
     run(&format!("bench --seconds 1 --clients 2 --cluster {}", path("cluster.toml")));
     run(&format!("record {} --for 1s", path("recording")));
     run(&format!("replay {} --svg {}", path("recording"), path("picture.svg")));
@@ -224,6 +238,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     for line in [
         "user set a --role worker --queue q --key-prefix a --json",
         "token create a --json",
+        "tokens --json",
         "share set a --memory 1MB --json",
         "share list --json",
         "share set a --jobs 5 --json",

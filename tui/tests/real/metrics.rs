@@ -38,6 +38,9 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
     assert_eq!(cluster.call(&["submit", "echo", "hi", "--wait"]).code, 0);
     assert_eq!(cluster.call(&["submit", "fail", "--max-attempts", "1", "--wait"]).code, 1);
     let scrape = || addresses.iter().map(|address| get(*address, "/metrics").1).collect::<Vec<_>>();
+    cluster.run("user set shop --role viewer");
+    cluster.run("token create shop --for 1h");
+    cluster.until("problems", "user shop").await;
     // The leader measures the connections once a second.
     let has_count = |line: &str| line.contains("round_trip_time_seconds_count{") && !line.ends_with(" 0");
     let measured = async || wanted(scrape(), |all| all.iter().flat_map(|text| text.lines()).any(has_count));
@@ -54,6 +57,7 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
         "raftdeck_jobs{queue=\"default\",state=\"completed\"} 1.0",
         "raftdeck_job_attempts_total{queue=\"default\",handler=\"fail\",outcome=\"failed\"} 1.0",
         "raftdeck_server_voters_reached 3.0",
+        "user=\"shop\"} 1.0",
     ] {
         assert_eq!(samples.matches(line).count(), 1, "only the leader has {line}:\n{samples}");
     }

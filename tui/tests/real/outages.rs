@@ -177,7 +177,11 @@ fn chaos_checks_that_the_majority_serves_beside_a_broken_minority() {
         let options = format!("--nodes 3 --groups {groups} --seed 1 --for 3s --leader-within 30s {minority} --json");
         let line = format!("chaos {options} --dir {} --report {}", folder.path().display(), report.display());
         let verdict = Cluster::call_elsewhere(&Vec::from_iter(line.split(' '))).json();
-        assert_eq!((&verdict["passed"], &verdict["faults"]), (&json!(true), &json!({ fault: 1 })), "{verdict}");
+        assert_eq!(
+            (&verdict["passed"], &verdict["faults"]),
+            (&json!(true), &json!({ fault: 1, "cut": 1 })),
+            "{verdict}"
+        );
         assert!(verdict["longest_outage_ms"].is_u64() && verdict["jobs"]["completed"].as_u64() > Some(0), "{verdict}");
         assert!(fs::read_to_string(report).unwrap().contains(&minority));
     }

@@ -72,3 +72,16 @@ async fn a_retry_of_many_jobs_takes_parents_before_their_children() {
     assert_eq!((&retried["retried"], &retried["skipped"]), (&4.into(), &0.into()));
     cluster.until(&format!("job {bottom}"), "output   1112").await;
 }
+
+#[tokio::test]
+async fn a_retry_with_dependents_says_why_one_stays_cancelled() {
+    let cluster = start(3);
+    let submit = |options: &str| json(&cluster, &format!("submit sum 1 {options}"))["id"].as_u64().unwrap();
+    let [first, second] = ["a", "b"].map(|queue| submit(&format!("--queue {queue} --suspended")));
+    let child = submit(&format!("--queue c --after {first},{second}"));
+    cluster.run(&format!("cancel {first}"));
+    cluster.until(&format!("job {child}"), &format!("job {child} cancelled")).await;
+    cluster.run(&format!("cancel {second}"));
+    let output = cluster.call(&["retry", &first.to_string(), "--dependents", "--json"]);
+    assert!(output.out.contains(&format!("depends on job {second}, which is cancelled")), "{output:?}");
+}

@@ -36,11 +36,16 @@ async fn a_share_stops_one_user_until_an_admin_frees_it() {
 }
 
 #[tokio::test]
-async fn a_share_limits_the_keys_of_group_1() {
+async fn a_share_limits_only_the_keys_under_the_prefixes_of_its_user() {
     let cluster = Cluster::with_options("--tls --nodes 1 --groups 3");
     let [shop, mail] = ["shop", "mail"].map(|name| add_user(&cluster, name, "operator", &[]));
+    for user in ["shop", "mail"] {
+        cluster.run(&format!("user set {user} --role operator --key-prefix {user}"));
+    }
+    cluster.run("share set mail --memory 10kB");
     let put = async |token: &str, number: u8| {
-        let request = PutRequest { key: vec![number; 500].into(), ..PutRequest::default() };
+        let (user, _) = token.split_once('.').unwrap();
+        let request = PutRequest { key: [user.as_bytes(), &[number; 500]].concat().into(), ..PutRequest::default() };
         KvClient::new(connect(&cluster, token)).put(request).await
     };
     for number in 1..30 {

@@ -2,8 +2,10 @@
 
 mod nodes;
 mod queues;
+mod site;
+mod workloads;
 
-use raftdeck_diagnosis::{Kind, Tracker, refusals::Refusals};
+use raftdeck_diagnosis::{Kind, Remedy, Tracker, refusals::Refusals};
 use raftdeck_shared::wire::Problem;
 
 fn kinds(problems: &[Problem]) -> Vec<Kind> {
@@ -14,14 +16,45 @@ fn kinds(problems: &[Problem]) -> Vec<Kind> {
 fn a_problem_is_reported_once_it_has_lasted_and_keeps_its_start() {
     let mut tracker = Tracker::default();
     let slow = |detail: &str| vec![Kind::SlowDisk.problem(1, detail)];
-    assert_eq!(tracker.update(slow("300 ms"), 1_000), []);
+    assert_eq!(tracker.update(slow("300 ms"), Vec::new(), 1_000), []);
     assert_eq!(tracker.problems(), []);
-    assert_eq!(kinds(&tracker.update(slow("400 ms"), 13_000)), [Kind::SlowDisk]);
-    assert_eq!(tracker.update(slow("500 ms"), 600_000), []);
+    assert_eq!(tracker.update(slow("400 ms"), Vec::new(), 13_000).len(), 1);
+    assert_eq!(tracker.update(slow("500 ms"), Vec::new(), 600_000), []);
     assert_eq!(tracker.problems(), [Problem { since_ms: 1_000, ..slow("500 ms").remove(0) }]);
-    tracker.update(Vec::new(), 601_000);
-    tracker.update(slow("300 ms"), 602_000);
+    assert!(tracker.update(Vec::new(), Vec::new(), 601_000)[0].problem.as_ref().unwrap().ended);
+    tracker.update(slow("300 ms"), Vec::new(), 602_000);
     assert_eq!(tracker.problems(), []);
+}
+
+#[test]
+fn a_restart_moves_no_start_and_ends_what_is_not_found_again() {
+    let low = Kind::LowDisk.problem(1, "");
+    let mut tracker = Tracker::default();
+    for record in Tracker::default().update(vec![low.clone(), Kind::ClockSkew.problem(1, "")], Vec::new(), 1_000) {
+        tracker.restore(&record.problem.unwrap(), 50_000);
+    }
+    assert_eq!(tracker.update(Vec::new(), Vec::new(), 50_000), []);
+    assert_eq!(tracker.update(vec![low.clone()], Vec::new(), 55_000), []);
+    assert_eq!(tracker.problems(), [Problem { since_ms: 1_000, ..low.clone() }]);
+    let ended = tracker.update(vec![low], Vec::new(), 90_000);
+    assert_eq!(Vec::from_iter(ended.iter().map(|record| record.at_ms)), [50_000]);
+}
+
+#[test]
+fn a_follower_keeps_the_problems_of_queues_and_reports_them_once_it_leads() {
+    let problem = |node, since_ms| Problem { queue: "mail".into(), since_ms, ..Kind::NoWorker.problem(node, "") };
+    let mut tracker = Tracker::default();
+    assert_eq!(tracker.update(Vec::new(), vec![problem(1, 500)], 1_000).len(), 1);
+    assert_eq!((tracker.problems(), tracker.of_group(1)), (vec![], vec![problem(1, 500)]));
+    assert_eq!(tracker.update(vec![problem(2, 1_900)], Vec::new(), 2_000), []);
+    assert_eq!(tracker.problems(), [problem(2, 500)]);
+}
+
+#[test]
+fn a_name_in_a_remedy_stays_a_name() {
+    let remedy = |queue: &str| Remedy::of(&Problem { queue: queue.into(), ..Kind::Paused.problem(1, "") }, "n1");
+    assert_eq!(remedy("--all").command.unwrap().words(), ["resume", "--", "--all"]);
+    assert!(remedy("a;b").to_string().contains("`raftdeck resume 'a;b'`"));
 }
 
 #[test]
@@ -37,13 +70,9 @@ fn a_limit_counts_at_once_and_backpressure_only_if_it_persists() {
 
 #[test]
 fn every_kind_survives_the_wire_and_is_documented() {
-    let pages = [
-        include_str!("../../../../docs/reference/problems.md"),
-        include_str!("../../../../docs/operations/troubleshooting.md"),
-    ]
-    .concat();
+    let page = include_str!("../../../../docs/reference/problems.md");
     for kind in Kind::of_nodes() {
         assert_eq!(Kind::of(&kind.problem(1, "")), kind);
-        assert!(pages.contains(&format!("`{}`", kind.name())), "{kind:?}");
+        assert!(page.contains(&format!("| `{}` |", kind.name())), "{kind:?}");
     }
 }

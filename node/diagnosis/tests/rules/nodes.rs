@@ -264,3 +264,28 @@ fn a_distant_peer_is_not_slow_if_the_timeouts_allow_for_it() {
         NodeSample { median_round_trips_ms: [(2, 150)].into(), election_timeout_ms: 2_000, ..NodeSample::default() };
     assert_eq!(of_node(&sample), []);
 }
+
+#[test]
+fn three_crashes_are_a_problem_until_the_node_has_run_for_a_while() {
+    let crash = |minute: &u64| raftdeck_shared::wire::Downtime {
+        since_ms: minute * 60_000,
+        until_ms: minute * 60_000 + 1_000,
+        crashed: true,
+    };
+    let found = |minutes: &[u64], now: u64| {
+        of_node(&NodeSample {
+            crashes: minutes.iter().map(crash).collect(),
+            now_ms: now * 60_000,
+            ..NodeSample::default()
+        })
+    };
+    assert_eq!(found(&[100, 101, 102], 103), [Kind::Crashing]);
+    assert_eq!(found(&[1, 101, 102], 103), []);
+    assert_eq!(found(&[100, 101, 102], 113), []);
+}
+
+#[test]
+fn a_token_warns_in_its_last_week() {
+    let warns = |day: u64| raftdeck_diagnosis::node::token_expires("shop", 30 * 86_400_000, day * 86_400_000).is_some();
+    assert_eq!([22, 23, 29, 31].map(warns), [false, true, true, false]);
+}

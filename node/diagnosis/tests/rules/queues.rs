@@ -2,13 +2,12 @@
 
 use raftdeck_diagnosis::{
     Kind,
-    queues::failing_schedule,
     scan::{REPORTED_MAX, Scan},
-    waiting::{Executors, Inspection},
+    waiting::{BusyWorkers, Executors, Inspection, Work},
 };
 use raftdeck_jobs::{
     Ack, Acks, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, JobOption, Machine, NewJob, Op,
-    PauseQueue, Purge, QueueLimits, Rate, Reply, ScheduleFailures, SetLimits, Submit, SubmitWith,
+    PauseQueue, Purge, QueueLimits, Reply, SetLimits, Submit,
 };
 use raftdeck_shared::wire::Problem;
 
@@ -22,6 +21,8 @@ struct Group {
     now_ms: u64,
     executors: Executors,
     scan: Scan,
+    elsewhere: BusyWorkers,
+    known: Vec<Problem>,
 }
 
 fn job() -> NewJob {
@@ -30,8 +31,14 @@ fn job() -> NewJob {
 
 impl Group {
     fn with_jobs(count: usize) -> Group {
-        let mut group =
-            Group { machine: Machine::new(), now_ms: START_MS, executors: Executors::default(), scan: Scan::default() };
+        let mut group = Group {
+            machine: Machine::new(),
+            now_ms: START_MS,
+            executors: Executors::default(),
+            scan: Scan::default(),
+            elsewhere: BusyWorkers::new(),
+            known: Vec::new(),
+        };
         group.submit(vec![job(); count]);
         group
     }
@@ -42,7 +49,7 @@ impl Group {
     }
 
     fn submit(&mut self, jobs: Vec<NewJob>) {
-        assert!(matches!(self.apply(Op::Submit(Submit { jobs })), Reply::Submitted(Ok(_))));
+        assert!(matches!(self.apply(Op::Submit(Submit::of(jobs))), Reply::Submitted(Ok(_))));
     }
 
     fn claim(&mut self) -> ClaimedJob {
@@ -81,12 +88,22 @@ impl Group {
     fn after(&mut self, seconds: u64) -> Vec<Problem> {
         self.now_ms += 1_000 * seconds;
         self.apply(Op::Tick);
-        self.scan.step(Inspection { jobs: self.machine.service(), executors: &self.executors, now_ms: self.now_ms })
+        self.known = self.scan.step(
+            Inspection {
+                jobs: self.machine.service(),
+                executors: &self.executors,
+                elsewhere: &self.elsewhere,
+                now_ms: self.now_ms,
+            },
+            &self.known,
+        );
+        self.known.clone()
     }
 
     fn reason(&self, id: u64) -> Option<String> {
         let jobs = self.machine.service();
-        Inspection { jobs, executors: &self.executors, now_ms: self.now_ms }.wait_reason(&jobs.job(JobId(id)).unwrap())
+        Inspection { jobs, executors: &self.executors, elsewhere: &self.elsewhere, now_ms: self.now_ms }
+            .wait_reason(&jobs.job(JobId(id)).unwrap())
     }
 }
 
@@ -135,21 +152,8 @@ fn a_pause_is_a_problem_while_jobs_wait() {
 }
 
 #[test]
-fn a_limit_is_a_problem_when_its_backlog_grows() {
-    let mut group = Group::with_jobs(20);
-    let limits = QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 60_000 }), ..QueueLimits::default() };
-    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
-    group.complete(10);
-    assert_eq!(group.after(20), []);
-    for expected in [vec![], vec![], vec![Kind::Throttled]] {
-        group.submit(vec![job(); 10]);
-        assert_eq!(kinds(&group.after(1)), expected);
-    }
-}
-
-#[test]
 fn an_unusual_run_is_stuck_sooner_if_jobs_wait_behind_it() {
-    for (jobs, seconds) in [(3, 15), (2, 300)] {
+    for (jobs, seconds) in [(3, 100), (2, 300)] {
         let mut group = Group::with_jobs(jobs);
         group.complete(1);
         group.claim();
@@ -188,17 +192,9 @@ fn a_handler_fails_until_it_succeeds_or_its_jobs_are_purged() {
     group.complete(5);
     assert_eq!(group.after(1), []);
     group.fail(5);
-    assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
+    assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing, Kind::JobsDiscarded]);
     group.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }));
     assert_eq!(group.after(1), []);
-}
-
-#[test]
-fn a_schedule_fails_with_a_discarded_job_or_three_attempts() {
-    let failures = ScheduleFailures { first_ms: 1, attempts: 2, has_discarded: false, last_job: JobId(1) };
-    assert!(failing_schedule(&failures).is_none());
-    assert!(failing_schedule(&ScheduleFailures { attempts: 3, ..failures }).is_some());
-    assert!(failing_schedule(&ScheduleFailures { has_discarded: true, ..failures }).is_some());
 }
 
 #[test]
@@ -225,6 +221,7 @@ fn a_queue_is_full_at_its_limit_of_waiting_jobs() {
 fn a_worker_that_keeps_up_with_another_queue_does_not_serve_this_one() {
     for (priority, expected) in [(job().priority, vec![Kind::NoWorker]), (0, vec![])] {
         let mut group = Group::with_jobs(2);
+        group.now_ms += 1;
         group.complete(1);
         group.now_ms += 20_000;
         group.submit(vec![NewJob { queue: "other".into(), priority, ..job() }]);
@@ -243,7 +240,7 @@ fn a_handler_fails_if_it_kills_one_worker_after_the_other() {
         assert!(!kinds(&group.after(LEASE_MS / 1_000)).contains(&Kind::HandlerFailing));
         group.claim();
     }
-    assert_eq!(kinds(&group.after(LEASE_MS / 1_000)), [Kind::HandlerFailing, Kind::WorkerLost]);
+    assert_eq!(kinds(&group.after(LEASE_MS / 1_000)), [Kind::WorkerLost, Kind::HandlerFailing]);
 }
 
 #[test]
@@ -257,31 +254,70 @@ fn paused_queues_do_not_crowd_out_a_missing_worker() {
 }
 
 #[test]
-fn a_backlog_behind_a_key_is_a_problem_when_it_grows() {
-    let mut group = Group::with_jobs(1);
-    group.apply(Op::Cancel(Cancel { job: JobId(1) }));
-    let with_key = || Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![JobOption::Key("account".into())]); 30] });
-    group.apply(with_key());
-    group.claim();
-    assert_eq!(group.after(1), []);
-    assert_eq!(group.after(20), []);
-    for _ in 0..2 {
-        group.apply(with_key());
-        assert_eq!(group.after(1), []);
-    }
-    group.apply(with_key());
-    assert_eq!(group.after(1)[0].detail, "119 jobs wait behind their ordering keys");
-}
-
-#[test]
 fn a_backlog_behind_a_long_backoff_is_a_problem_without_growing() {
     let mut group = Group::with_jobs(1);
     group.complete(1);
     let with_key = (NewJob { max_attempts: 2, ..job() }, vec![JobOption::Key("account".into())]);
-    group.apply(Op::SubmitWith(SubmitWith { jobs: vec![with_key; 30] }));
+    group.apply(Op::Submit(Submit::with_options(vec![with_key; 30])));
     let ClaimedJob { id, token, .. } = group.claim();
     let failure = Failure { job: id, token, error: "503".into(), retry_after_ms: Some(LEASE_MS), non_retryable: false };
     group.apply(Op::Fail(Failures { failures: vec![failure] }));
     assert_eq!(group.after(1), []);
-    assert_eq!(kinds(&group.after(15)), [Kind::HeldByKeys]);
+    assert_eq!(kinds(&group.after(100)), [Kind::HeldByKeys]);
+}
+
+#[test]
+fn a_worker_that_is_busy_in_another_group_is_not_missing() {
+    let mut group = Group::with_jobs(2);
+    group.now_ms += 1;
+    group.complete(1);
+    group.elsewhere.insert("w1".into(), Work::default());
+    assert_eq!(group.after(60), []);
+    group.elsewhere.clear();
+    assert_eq!(kinds(&group.after(1)), [Kind::NoWorker]);
+}
+
+#[test]
+fn a_problem_is_critical_once_the_maximum_wait_is_broken() {
+    for (max_wait_ms, expected) in
+        [(None, [false, false, true]), (Some(60_000), [false, true, true]), (Some(0), [false; 3])]
+    {
+        let mut group = Group::with_jobs(1);
+        group.apply(Op::SetLimits(SetLimits {
+            queue: "mail".into(),
+            limits: QueueLimits { max_wait_ms, ..QueueLimits::default() },
+        }));
+        assert_eq!([20, 40, 240].map(|seconds| group.after(seconds)[0].critical.unwrap()), expected);
+    }
+}
+
+#[test]
+fn a_replica_that_has_counted_nothing_keeps_known_problems_until_they_end() {
+    let mut group = Group::with_jobs(6);
+    let ClaimedJob { id, token, .. } = group.claim();
+    let known = |kind: Kind, job| Problem {
+        queue: "mail".into(),
+        handler: "send".into(),
+        job,
+        since_ms: START_MS,
+        ..kind.problem(1, "")
+    };
+    group.known = vec![known(Kind::JobStuck, id.0), known(Kind::HandlerFailing, 99)];
+    assert_eq!(kinds(&group.after(20)), [Kind::JobStuck, Kind::HandlerFailing]);
+    group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+    group.complete(1);
+    assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
+    group.complete(4);
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn an_unregistered_worker_is_lost_unless_it_came_for_a_backlog() {
+    for (waited, expected) in [(0, vec![Kind::NoWorker]), (10, vec![])] {
+        let mut group = Group::with_jobs(1);
+        group.after(waited);
+        group.complete(1);
+        group.submit(vec![job()]);
+        assert_eq!(kinds(&group.after(20)), expected);
+    }
 }

@@ -1,6 +1,6 @@
 //! The free space of the disk with a node's data, and a reserve for a start without any.
 //!
-//! Each node measures its free space once a second. With less than a limit it is *low on disk space*: it says so to the
+//! Each node measures its free space once a second, and after each write of a state database or a snapshot. With less than a limit it is *low on disk space*: it says so to the
 //! leader, which may then refuse submits (`group::disk_space`), in its status, and in its own log. It also returns the space
 //! of deleted jobs sooner.
 //!
@@ -76,12 +76,6 @@ impl FreeSpace {
         Some(self.now()).filter(DiskSpace::is_low)
     }
 
-    /// Whether a file of this size leaves half of the space that is to stay free.
-    pub fn has_room_for(&self, bytes: u64) -> bool {
-        let DiskSpace { free_bytes, limit_bytes } = self.now();
-        free_bytes >= bytes.saturating_add(limit_bytes / 2)
-    }
-
     /// Measures the space and keeps the reserve, until the process ends.
     pub async fn watch(self: Arc<FreeSpace>) {
         let (mut clock, mut faults) = (interval(MEASURED_EVERY), self.faults.changed());
@@ -101,7 +95,8 @@ impl FreeSpace {
         }
     }
 
-    fn measure(&self) {
+    /// May block.
+    pub fn measure(&self) {
         // The node ends for another reason if its directory is gone.
         let Ok(disk) = statvfs(&self.folder) else { return };
         let default = || (disk.f_blocks * disk.f_frsize / 100 * LIMIT_PERCENT).clamp(LIMIT_BYTES_MIN, LIMIT_BYTES_MAX);

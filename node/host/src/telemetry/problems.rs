@@ -1,10 +1,17 @@
 //! The problems that a node has found, and that an operator should mend.
 
-use std::sync::Mutex;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+};
 
-use raftdeck_diagnosis::{Kind, Tracker};
-use raftdeck_shared::{plain::plain, wire::Problem};
-use tracing::warn;
+use raftdeck_diagnosis::{Kind, Remedy, Tracker, waiting::BusyWorkers};
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_shared::{
+    plain::plain,
+    wire::{JournalRecord, Problem},
+};
+use tracing::{info, warn};
 
 use crate::{address_book::AddressBook, clock::wall_ms};
 
@@ -13,31 +20,82 @@ pub struct Problems {
     tracker: Mutex<Tracker>,
     /// Those that only a restart can end.
     permanent: Mutex<Vec<Problem>>,
+    leaders: Mutex<FromLeaders>,
+}
+
+/// What the leaders of all groups have told this node.
+#[derive(Debug, Default)]
+pub struct FromLeaders {
+    /// Their problems, until the next round of the diagnosis takes them.
+    pub problems: BTreeMap<GroupId, Vec<Problem>>,
+    /// They are asked for their workers only while the diagnosis needs that.
+    pub wants_workers: bool,
+    pub workers: BTreeMap<GroupId, BusyWorkers>,
 }
 
 impl Problems {
-    pub fn all(&self) -> Vec<Problem> {
-        self.tracker.lock().expect("no holder panics").problems()
+    pub fn tracker(&self) -> MutexGuard<'_, Tracker> {
+        self.tracker.lock().expect("no holder panics")
+    }
+
+    pub fn leaders(&self) -> MutexGuard<'_, FromLeaders> {
+        self.leaders.lock().expect("no holder panics")
+    }
+
+    /// The workers that are busy in other groups, each with its newest job.
+    pub fn workers_outside(&self, group: GroupId) -> BusyWorkers {
+        let mut all = BusyWorkers::new();
+        for (name, work) in
+            self.leaders().workers.iter().filter(|(other, _)| **other != group).flat_map(|(_, workers)| workers.iter())
+        {
+            if all.get(name).is_none_or(|known| known < work) {
+                all.insert(name.clone(), work.clone());
+            }
+        }
+        all
+    }
+
+    /// `of_links` are newer than the last round.
+    pub fn all(&self, of_links: Vec<Problem>) -> Vec<Problem> {
+        let tracker = self.tracker();
+        let mut all = tracker.problems();
+        all.retain(|problem| !Kind::of(problem).is_of_link());
+        all.extend(
+            of_links
+                .into_iter()
+                .map(|problem| Problem { since_ms: tracker.start_of(&problem).unwrap_or(problem.since_ms), ..problem }),
+        );
+        all
     }
 
     pub fn add_permanent(&self, problem: Problem) {
         self.permanent.lock().expect("no holder panics").push(problem);
     }
 
-    /// Takes all that the rules have found in one round, and logs what is new.
-    pub fn update(&self, mut found: Vec<Problem>, book: &AddressBook) {
+    /// As [`Tracker::update`], and logs what has begun and ended.
+    pub fn update(&self, mut found: Vec<Problem>, copied: Vec<Problem>, book: &AddressBook) -> Vec<JournalRecord> {
         found.extend_from_slice(&self.permanent.lock().expect("no holder panics"));
-        let mut begun = self.tracker.lock().expect("no holder panics").update(found, wall_ms());
-        // Faults are logged where they are set, and a node's problem in many groups needs only one line.
-        begun.retain(|problem| Kind::of(problem) != Kind::FaultInjected);
-        begun.dedup_by_key(|problem| (Kind::of(problem), problem.node, problem.queue.clone(), problem.handler.clone()));
-        for problem in begun {
-            let object = if problem.queue.is_empty() {
-                book.name_of(raftdeck_raft::NodeId(problem.node))
-            } else {
+        let records = self.tracker().update(found, copied, wall_ms());
+        let changes = records.iter().filter_map(|record| record.problem.as_ref());
+        let mut changes = Vec::from_iter(changes.filter_map(|change| Some((change.problem.as_ref()?, change.ended))));
+        // Faults and links are logged where they change, and a node's problem in many groups needs only one line.
+        changes.retain(|(problem, _)| Kind::of(problem) != Kind::FaultInjected && !Kind::of(problem).is_of_link());
+        changes.dedup_by_key(|(problem, ended)| (Problem { group: 0, since_ms: 0, ..problem.clone() }, *ended));
+        for (problem, has_ended) in changes {
+            let node = book.name_of(NodeId(problem.node));
+            let object = if !problem.queue.is_empty() {
                 format!("queue {}", plain(&problem.queue))
+            } else if !problem.user.is_empty() {
+                format!("user {}", plain(&problem.user))
+            } else {
+                node.clone()
             };
-            warn!("{object}: {}; {}", plain(&problem.detail), Kind::of(&problem).remedy());
+            if has_ended {
+                info!("{object}: the problem {} has ended", plain(&problem.kind));
+            } else {
+                warn!("{object}: {}; {}", plain(&problem.detail), Remedy::of(problem, &node));
+            }
         }
+        records
     }
 }

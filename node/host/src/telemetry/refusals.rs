@@ -27,7 +27,7 @@ impl RecentRefusals {
     pub fn refused(&self, refused: &Refused, leads: bool) {
         match refused {
             Refused::Overloaded { .. } => self.overloaded(),
-            Refused::Full(why) => self.limit_reached(why),
+            Refused::Full(why) => self.limit_reached(&why.to_string()),
             Refused::NoMemory(used, _) => self.add(out_of_memory(used.node.0)),
             Refused::OlderRelease(node) => {
                 self.add(

@@ -228,12 +228,26 @@ impl Job {
 
     /// The job or the batch whose end has cancelled this job.
     pub fn cancelled_by(&self) -> Option<Condition> {
+        let recorded = self.options.iter().find_map(|option| match option {
+            JobOption::CancelledBy(cause) => Some(cause.clone()),
+            _ => None,
+        });
+        recorded.or_else(|| self.cause_in_history())
+    }
+
+    /// The conditions under which other jobs wait for this one: its own, and that of its batch.
+    pub fn awaited_as(&self) -> Vec<Condition> {
+        [Condition::Finished(self.id)].into_iter().chain(self.scoped_batch().map(Condition::Batch)).collect()
+    }
+
+    /// Records of release 0.4.0 and earlier have the cause only in the note of their last event.
+    fn cause_in_history(&self) -> Option<Condition> {
         let last = self.history.last().filter(|last| last.what == HistoryKind::Cancelled)?;
         let (cause, _) = last.note.split_once(" is ").unwrap_or((&last.note, ""));
         // A long note is cut, perhaps within the name.
         let is_cut = last.note.len() == NOTE_BYTES_MAX;
         self.conditions().find(|condition| {
-            let name = condition.to_string();
+            let name = condition.key();
             name == cause || is_cut && (name + " is ").starts_with(&*last.note)
         })
     }

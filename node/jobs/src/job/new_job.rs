@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raftdeck_machine::digest;
 use raftdeck_types::{
-    JobId, JobState, Name, queue_name,
+    JobId, JobState, Name, Subject, queue_name,
     validation::{Invalid, at_most, between, name},
 };
 use serde::{Deserialize, Serialize};
@@ -69,23 +69,23 @@ impl Default for NewJob {
 impl NewJob {
     /// Checks the job against the limits.
     pub fn validate(&self) -> Result<(), Invalid> {
-        queue_name("queue name", &self.queue)?;
-        name("handler name", &self.handler)?;
-        at_most("priority", self.priority, PRIORITY_MAX, "")?;
-        at_most("payload", self.payload.len(), PAYLOAD_BYTES_MAX, " bytes")?;
-        at_most("delay", self.delay_ms, DELAY_MS_MAX, " ms")?;
-        at_most("run-at time", self.run_at_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
+        queue_name(Subject::QueueName, &self.queue)?;
+        name(Subject::HandlerName, &self.handler)?;
+        at_most(Subject::Priority, self.priority, PRIORITY_MAX, "")?;
+        at_most(Subject::Payload, self.payload.len(), PAYLOAD_BYTES_MAX, " bytes")?;
+        at_most(Subject::Delay, self.delay_ms, DELAY_MS_MAX, " ms")?;
+        at_most(Subject::RunAtTime, self.run_at_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
         if self.run_at_ms.is_some() && self.delay_ms > 0 {
             let value = format!("{} ms beside a run-at time", self.delay_ms);
-            return Err(Invalid { what: "delay", value, limit: "only one of the two may be given".into() });
+            return Err(Invalid { what: Subject::Delay, value, limit: "only one of the two may be given".into() });
         }
-        between("number of attempts", self.max_attempts, 1, ATTEMPTS_MAX, "")?;
+        between(Subject::NumberOfAttempts, self.max_attempts, 1, ATTEMPTS_MAX, "")?;
         if let Some(timeout_ms) = self.timeout_ms {
-            between("execution timeout", timeout_ms, 1, TIMEOUT_MS_MAX, " ms")?;
+            between(Subject::ExecutionTimeout, timeout_ms, 1, TIMEOUT_MS_MAX, " ms")?;
         }
         match self.backoff {
             Backoff::Polynomial => {}
-            Backoff::Fixed { delay_ms } => at_most("backoff", delay_ms, RETRY_MS_MAX, " ms")?,
+            Backoff::Fixed { delay_ms } => at_most(Subject::Backoff, delay_ms, RETRY_MS_MAX, " ms")?,
         }
         self.idempotency_key.as_deref().map_or(Ok(()), validate_key)
     }
@@ -120,7 +120,7 @@ impl NewJob {
 }
 
 fn validate_key(value: &str) -> Result<(), Invalid> {
-    let what = "idempotency key";
+    let what = Subject::IdempotencyKey;
     if value.is_empty() {
         return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
     }

@@ -5,7 +5,7 @@
 use std::{fmt, mem::discriminant};
 
 use raftdeck_types::{
-    JobId, JobState, Name, Progress, scoped,
+    JobId, JobState, Name, Progress, Subject, scoped,
     validation::{Invalid, at_least_one, at_most, between, name},
 };
 use serde::{Deserialize, Deserializer, Serialize};
@@ -80,11 +80,13 @@ pub enum JobOption {
     Owner(Name),
     /// Only in a record: its texts may leave memory.
     Notes(Notes),
+    /// Only in a record: the job or the batch whose end has cancelled it.
+    CancelledBy(Condition),
 }
 
 choice! {
     /// What becomes of a job when one that it waits for does not complete.
-    IfFailed, "if-failed" {
+    IfFailed, IfFailed {
         #[default]
         Cancel = "cancel",
         Run = "run",
@@ -106,7 +108,7 @@ impl IfFailed {
 pub struct JobOptions(Option<Box<Vec<JobOption>>>);
 
 /// Something that a job can wait for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Condition {
     Finished(JobId),
     Event(Name),
@@ -153,13 +155,26 @@ impl JobOption {
         matches!(self, Self::After { .. } | Self::AfterBatch { .. } | Self::Event(_))
     }
 
-    /// The first format of the log that has this option, see [`Op::format`](crate::ops::Op::format).
+    /// The first format of the log that has this option.
     pub(crate) fn format(&self) -> u32 {
         match self {
             Self::After { if_failed: IfFailed::Only, .. } => 2,
             Self::Unique(_) | Self::After { .. } | Self::Event(_) | Self::Key(_) => 1,
-            Self::UnknownHandler | Self::WithoutResult(_) => 4,
-            _ => 2,
+            Self::Expires { .. }
+            | Self::Needs(_)
+            | Self::Weight { .. }
+            | Self::Batch(_)
+            | Self::AfterBatch { .. }
+            | Self::Suspended
+            | Self::Fence { .. }
+            | Self::Progress(_) => 2,
+            Self::UnknownHandler
+            | Self::WithoutResult(_)
+            | Self::Parent { .. }
+            | Self::BatchEnded { .. }
+            | Self::Scheduled { .. } => 4,
+            Self::Owner(_) | Self::Notes(_) => 5,
+            Self::CancelledBy(_) => 6,
         }
     }
 
@@ -191,6 +206,7 @@ impl JobOption {
             | Self::WithoutResult(_)
             | Self::UnknownHandler
             | Self::Notes(_)
+            | Self::CancelledBy(_)
             | Self::Progress(_) => None,
         }
     }
@@ -200,29 +216,29 @@ impl JobOption {
 pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
     let count = |is: fn(&JobOption) -> bool| options.iter().filter(|option| is(option)).count();
     let conditions = count(JobOption::is_condition);
-    at_most("number of conditions of a job", conditions, OPTIONS_MAX, "")?;
-    at_most("list of labels", count(|option| matches!(option, JobOption::Needs(_))), LABELS_MAX, " labels")?;
+    at_most(Subject::NumberOfConditionsOfJob, conditions, OPTIONS_MAX, "")?;
+    at_most(Subject::ListOfLabels, count(|option| matches!(option, JobOption::Needs(_))), LABELS_MAX, " labels")?;
     let refuse = |what, value: String, limit: &str| Err(Invalid { what, value, limit: limit.into() });
     options.iter().try_for_each(|option| match option {
         JobOption::Unique(unique) => unique.validate(),
-        JobOption::Event(event) => name("event name", event),
+        JobOption::Event(event) => name(Subject::EventName, event),
         JobOption::Key(key) => {
-            at_least_one("key", key.len())?;
-            at_most("key", key.len(), NAME_BYTES_MAX, " bytes")
+            at_least_one(Subject::Key, key.len())?;
+            at_most(Subject::Key, key.len(), NAME_BYTES_MAX, " bytes")
         }
-        JobOption::Expires { after_ms } => between("expiry", *after_ms, 1, DELAY_MS_MAX, " ms"),
-        JobOption::Needs(label) => name("label", label),
+        JobOption::Expires { after_ms } => between(Subject::Expiry, *after_ms, 1, DELAY_MS_MAX, " ms"),
+        JobOption::Needs(label) => name(Subject::Label, label),
         JobOption::Weight { weight, .. } if count(|option| matches!(option, JobOption::Key(_))) == 0 => {
-            refuse("weight", weight.to_string(), "only a job with a key can have one")
+            refuse(Subject::Weight, weight.to_string(), "only a job with a key can have one")
         }
-        JobOption::Weight { weight, .. } => between("weight", *weight, 1, WEIGHT_MAX, ""),
+        JobOption::Weight { weight, .. } => between(Subject::Weight, *weight, 1, WEIGHT_MAX, ""),
         JobOption::AfterBatch { batch, .. } if options.contains(&JobOption::Batch(batch.clone())) => {
-            name("batch name", batch)?;
-            refuse("batch to wait for", format!("{batch:?}"), "a job cannot wait for its own batch")
+            name(Subject::BatchName, batch)?;
+            refuse(Subject::BatchToWaitFor, format!("{batch:?}"), "a job cannot wait for its own batch")
         }
-        JobOption::Batch(batch) | JobOption::AfterBatch { batch, .. } => name("batch name", batch),
-        JobOption::Suspended => at_most("number of conditions of a suspended job", conditions, 0, ""),
-        JobOption::Fence { lock, .. } => between("lock name", lock.len(), 1, KEY_BYTES_MAX, " bytes"),
+        JobOption::Batch(batch) | JobOption::AfterBatch { batch, .. } => name(Subject::BatchName, batch),
+        JobOption::Suspended => at_most(Subject::NumberOfConditionsOfSuspendedJob, conditions, 0, ""),
+        JobOption::Fence { lock, .. } => between(Subject::LockName, lock.len(), 1, KEY_BYTES_MAX, " bytes"),
         JobOption::After { .. }
         | JobOption::Progress(_)
         | JobOption::Parent { .. }
@@ -231,6 +247,7 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         | JobOption::WithoutResult(_)
         | JobOption::Owner(_)
         | JobOption::Notes(_)
+        | JobOption::CancelledBy(_)
         | JobOption::UnknownHandler => Ok(()),
     })
 }
@@ -346,8 +363,19 @@ impl JobOptions {
 }
 
 impl Condition {
-    /// Reads what [`Display`](fmt::Display) wrote.
-    pub(crate) fn parse(text: &str) -> Self {
+    /// The form in which records and tables keep it. It is part of the state hash, so it never changes.
+    pub fn key(&self) -> String {
+        match self {
+            Self::Finished(job) => format!("job {}", job.0),
+            Self::Event(event) => format!("event {event}"),
+            Self::Batch(name) => {
+                let (queue, batch) = name.split_once(' ').unwrap_or_default();
+                format!("batch {batch} of queue {queue}")
+            }
+        }
+    }
+
+    pub(crate) fn from_key(text: &str) -> Self {
         if let Some((batch, queue)) = text.strip_prefix("batch ").and_then(|rest| rest.split_once(" of queue ")) {
             return Self::Batch(scoped(queue, batch));
         }
@@ -360,14 +388,7 @@ impl Condition {
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Finished(job) => write!(f, "job {job}"),
-            Self::Event(event) => write!(f, "event {event}"),
-            Self::Batch(name) => {
-                let (queue, batch) = name.split_once(' ').unwrap_or_default();
-                write!(f, "batch {batch} of queue {queue}")
-            }
-        }
+        f.write_str(&self.key())
     }
 }
 

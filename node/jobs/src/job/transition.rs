@@ -4,7 +4,7 @@
 //! before they call them.
 
 use bytes::Bytes;
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature, LogFormat};
 use raftdeck_types::{JobId, JobState, LeaseToken};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -60,29 +60,33 @@ impl Job {
     /// blocked -> blocked | scheduled | available | cancelled
     ///
     /// `state` is that of the job for which it waited; `None` for an event. With `remembers`, the record keeps what it has waited for.
-    pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, remembers: bool, at: At) {
+    pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, format: LogFormat, at: At) {
         let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
         let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
         if let Some(state) = state.filter(forbids) {
             self.state = JobState::Cancelled;
-            self.note(at, HistoryKind::Cancelled, &format!("{condition} is {state}"));
+            self.note(at, HistoryKind::Cancelled, &format!("{} is {state}", condition.key()));
+            if format.has(Feature::CancelCauses) {
+                self.options.set(JobOption::CancelledBy(condition.clone()));
+            }
             return;
         }
         let is_unknown = state.is_none() && matches!(condition, Condition::Finished(_));
         if is_unknown && self.options.iter().filter_map(if_failed).any(|policy| policy != super::options::IfFailed::Run)
         {
             self.state = JobState::Cancelled;
-            self.note(at, HistoryKind::Cancelled, &format!("there is no {condition}"));
+            self.note(at, HistoryKind::Cancelled, &format!("there is no {}", condition.key()));
             return;
         }
         let left = self.options.iter().filter_map(|option| match if_failed(option) {
-            Some(_) => option.met(state).filter(|_| remembers),
+            Some(_) if format.has(Feature::ParentResults) => option.met(state),
+            Some(_) => None,
             None => Some(option.clone()),
         });
         self.options = JobOptions::new(left.collect());
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);
-            self.note(at, HistoryKind::Unblocked, &condition.to_string());
+            self.note(at, HistoryKind::Unblocked, &condition.key());
         }
     }
 
@@ -249,7 +253,7 @@ impl Job {
     /// `options` replace those of the record, and say what it waits for.
     pub(crate) fn requeue(&mut self, options: Vec<JobOption>, at: At) {
         self.options = JobOptions::new(options);
-        self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
+        self.options.remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
         if self.conditions().next().is_some() {
             self.state = JobState::Blocked;
         } else {

@@ -1,7 +1,7 @@
 //! The option that makes a job unique: its key, how long the key is taken, and what a second submit does.
 
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, at_least_one, at_most, between},
 };
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub enum Until {
 
 choice! {
     /// What a submit does if another job has the key.
-    IfExists, "if-exists" {
+    IfExists, IfExists {
         /// Answers with that job.
         #[default]
         Return = "return",
@@ -53,11 +53,11 @@ impl IfExists {
 
 impl Unique {
     pub(crate) fn validate(&self) -> Result<(), Invalid> {
-        at_least_one("unique key", self.key.len())?;
-        at_most("unique key", self.key.len(), NAME_BYTES_MAX, " bytes")?;
+        at_least_one(Subject::UniqueKey, self.key.len())?;
+        at_most(Subject::UniqueKey, self.key.len(), NAME_BYTES_MAX, " bytes")?;
         match self.until {
             Until::Finished | Until::Started => Ok(()),
-            Until::Time { period_ms } => between("period of a unique key", period_ms, 1, KEY_TTL_MS, " ms"),
+            Until::Time { period_ms } => between(Subject::PeriodOfUniqueKey, period_ms, 1, KEY_TTL_MS, " ms"),
         }
     }
 }

@@ -11,7 +11,7 @@ use raftdeck_types::{JobId, JobState};
 use crate::{
     Retry,
     job::{FinishedJobs, Job, options::Parent},
-    ops::{Op, ReadAt, Requeue},
+    ops::{ReadAt, Requeue},
     state::{Jobs, results::Parents},
 };
 
@@ -106,18 +106,18 @@ impl Lookup {
         self.record.as_deref().filter(|job| !self.deleted.iter().any(|deleted| deleted.contains(job)))
     }
 
-    /// The operation that retries the job. The leader makes a [`Resume`](crate::ops::Resume) of a requeue, if all members know that.
-    pub fn retry(&self) -> Op {
+    /// The operation that retries the job. If it has a record, the leader adds the parents.
+    pub fn retry(&self) -> Retry {
         match self.job().filter(|job| matches!(job.state, JobState::Cancelled | JobState::Discarded)) {
-            Some(job) => Op::Requeue(Requeue { job: Box::new(job.clone()), read: self.read }),
-            None => Op::Retry(Retry { job: self.id }),
+            Some(job) => Requeue { job: Box::new(job.clone()), read: self.read }.into(),
+            None => Retry::of(self.id),
         }
     }
 
     /// As [`Lookup::retry`], but a blocked job goes on waiting: a [`Resume`](crate::ops::Resume) leaves it as it is.
-    pub fn retry_unless_blocked(&self) -> Op {
+    pub fn retry_unless_blocked(&self) -> Retry {
         match self.job().filter(|job| job.state == JobState::Blocked) {
-            Some(job) => Op::Requeue(Requeue { job: Box::new(job.clone()), read: self.read }),
+            Some(job) => Requeue { job: Box::new(job.clone()), read: self.read }.into(),
             None => self.retry(),
         }
     }

@@ -2,4 +2,5 @@
 
 pub(crate) mod courier;
 pub(crate) mod lookup;
+mod room;
 pub(crate) mod waiting;

@@ -12,7 +12,7 @@ use std::{
     ops::Bound,
 };
 
-use raftdeck_machine::{Waitlist, digest};
+use raftdeck_machine::digest;
 use raftdeck_types::Name;
 
 use crate::{
@@ -40,8 +40,8 @@ pub struct WaitingClaims {
     by_worker: Index<Name>,
 }
 
-impl Waitlist<Op> for WaitingClaims {
-    fn insert(&mut self, number: u64, op: &Op, has_session: bool) {
+impl WaitingClaims {
+    pub fn insert(&mut self, number: u64, op: &Op, has_session: bool) {
         let Some(claim) = op.as_claim() else { return };
         for handler in claim.handlers.iter().filter(|_| claim.queues.is_empty()) {
             self.by_handler.entry(handler.clone()).or_default().insert(number);
@@ -54,7 +54,7 @@ impl Waitlist<Op> for WaitingClaims {
         self.claims.insert(number, (claim.clone(), has_session));
     }
 
-    fn remove(&mut self, number: u64) {
+    pub fn remove(&mut self, number: u64) {
         let Some((Claim { worker, queues, handlers, .. }, _)) = self.claims.remove(&number) else { return };
         for handler in handlers.iter().filter(|_| queues.is_empty()) {
             remove(&mut self.by_handler, handler, number);
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
     use crate::{
         job::options::JobOption,
-        ops::{Register, SubmitWith},
+        ops::{Register, Submit},
         tests::*,
     };
 
@@ -305,7 +305,7 @@ mod tests {
         let mut log = TestLog::new();
         let (handlers, labels) = (vec!["h".into()], [("gpu".into(), 0)].into());
         log.apply(Op::Register(Register { worker: "able".into(), handlers, labels, stopping: false }));
-        log.apply(Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![JobOption::Needs("gpu".into())])] }));
+        log.apply(Op::Submit(Submit::with_options(vec![(job(), vec![JobOption::Needs("gpu".into())])])));
         let claims = ["w", "able", "able"].map(|worker| (claim(worker, &[], "h", 1), false));
         assert_eq!(shares(&log, &claims, &[]), [(1, 1)]);
         assert_eq!(shares(&log, &claims[..1], &[]), []);

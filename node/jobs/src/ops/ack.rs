@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raftdeck_machine::At;
 use raftdeck_types::{
-    JobId, LeaseToken,
+    JobId, LeaseToken, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -43,11 +43,11 @@ impl JobOp for Acks {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("batch of acks", self.acks.len(), LEASES_MAX, " acks")?;
+        at_most(Subject::BatchOfAcks, self.acks.len(), LEASES_MAX, " acks")?;
         for ack in &self.acks {
-            at_most("result", ack.result.len(), RESULT_BYTES_MAX, " bytes")?;
+            at_most(Subject::Result, ack.result.len(), RESULT_BYTES_MAX, " bytes")?;
         }
-        at_most("sum of results", self.acks.iter().map(|ack| ack.result.len()).sum(), BULK_BYTES_MAX, " bytes")
+        at_most(Subject::SumOfResults, self.acks.iter().map(|ack| ack.result.len()).sum(), BULK_BYTES_MAX, " bytes")
     }
 
     fn weight_bytes(&self) -> usize {

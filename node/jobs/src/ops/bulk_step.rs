@@ -4,7 +4,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    JobId, JobState,
+    JobId, JobState, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ impl JobOp for BulkStep {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("list of jobs", self.selection.jobs.len(), BULK_JOBS_MAX, " jobs")
+        at_most(Subject::ListOfJobs, self.selection.jobs.len(), BULK_JOBS_MAX, " jobs")
     }
 
     fn weight_bytes(&self) -> usize {
@@ -192,7 +192,7 @@ mod tests {
         log.apply(step(&log, BulkChange::Cancel, &ids, true));
         let delete = step(&log, BulkChange::Delete, &ids, false);
         for id in &ids[1..] {
-            log.apply(log.jobs().look_up(*id, log.machine.applied()).retry());
+            log.apply(Op::Retry(log.jobs().look_up(*id, log.machine.applied()).retry()));
         }
         log.cancel(ids[2]).unwrap();
         assert_eq!(log.apply(delete), Reply::BulkStepped(Ok(1)));

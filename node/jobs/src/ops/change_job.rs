@@ -19,7 +19,7 @@ pub struct ChangeJob {
 
 choice! {
     /// What an operator does to a live job.
-    JobChange, "change" {
+    JobChange, Change {
         #[default]
         Suspend = "suspend",
         Unsuspend = "unsuspend",

@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, at_most, name},
 };
 use serde::{Deserialize, Serialize};
@@ -53,9 +53,9 @@ impl JobOp for ChangeSchedule {
 
     fn validate(&self) -> Result<(), Invalid> {
         if let ScheduleChange::Pause { note } = &self.change {
-            at_most("note", note.len(), ERROR_BYTES_MAX, " bytes")?;
+            at_most(Subject::Note, note.len(), ERROR_BYTES_MAX, " bytes")?;
         }
-        name("schedule name", &self.name)
+        name(Subject::ScheduleName, &self.name)
     }
 
     fn weight_bytes(&self) -> usize {

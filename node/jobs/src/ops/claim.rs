@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_machine::{Admission, At, digest};
+use raftdeck_machine::{At, digest};
 use raftdeck_types::{
-    JobId, LeaseToken, Name, Progress, queue_name,
+    JobId, LeaseToken, Name, Progress, Subject, queue_name,
     validation::{Invalid, at_least_one, at_most, between, lease, name},
 };
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct Claim {
     pub max_jobs: u32,
     /// The lease of each job lasts this long, and longer with heartbeats.
     pub lease_ms: u64,
-    /// Take from the queues in turn. In the log, [`Op::ClaimInTurn`](super::Op::ClaimInTurn) stands for this field.
+    /// Take from the queues in turn. The codec writes it.
     #[serde(skip)]
     pub round_robin: bool,
 }
@@ -91,17 +91,17 @@ impl JobOp for Claim {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        name("worker name", &self.worker)?;
-        at_least_one("list of handlers", self.handlers.len())?;
-        at_most("list of handlers", self.handlers.len(), NAMES_MAX, " names")?;
-        at_most("list of queues", self.queues.len(), NAMES_MAX, " names")?;
+        name(Subject::WorkerName, &self.worker)?;
+        at_least_one(Subject::ListOfHandlers, self.handlers.len())?;
+        at_most(Subject::ListOfHandlers, self.handlers.len(), NAMES_MAX, " names")?;
+        at_most(Subject::ListOfQueues, self.queues.len(), NAMES_MAX, " names")?;
         if self.takes_any_handler() {
-            at_least_one("list of queues of a claim for every handler", self.queues.len())?;
+            at_least_one(Subject::ListOfQueuesOfClaimForEveryHandler, self.queues.len())?;
         } else {
-            self.handlers.iter().try_for_each(|handler| name("handler name", handler))?;
+            self.handlers.iter().try_for_each(|handler| name(Subject::HandlerName, handler))?;
         }
-        self.queues.iter().try_for_each(|queue| queue_name("queue name", queue))?;
-        between("number of jobs to claim", self.max_jobs, 1, CLAIM_JOBS_MAX, "")?;
+        self.queues.iter().try_for_each(|queue| queue_name(Subject::QueueName, queue))?;
+        between(Subject::NumberOfJobsToClaim, self.max_jobs, 1, CLAIM_JOBS_MAX, "")?;
         lease(self.lease_ms)
     }
 
@@ -118,21 +118,17 @@ impl JobOp for Claim {
 }
 
 impl Claim {
-    pub(crate) fn into_logged(self) -> super::Op {
-        if self.round_robin { super::Op::ClaimInTurn(self) } else { super::Op::Claim(self) }
-    }
-
     pub(crate) fn takes_any_handler(&self) -> bool {
         self.handlers == [ANY_HANDLER]
     }
 
     /// A claim that would get nothing needs no log entry. That also holds if claims of the same kind that are in flight
     /// may take every available job: every idle worker of the cluster asks when a single job arrives.
-    pub(super) fn admit<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> Admission {
+    pub fn would_get_nothing<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> bool {
         let same = in_flight.filter(|claim| claim.queues == self.queues && claim.handlers == self.handlers);
         let taken: u64 = same.map(|claim| u64::from(claim.max_jobs)).sum();
         let all_taken = taken > 0 && taken >= jobs.claimable_count();
-        if all_taken || !jobs.claimable(self) { Admission::Nothing } else { Admission::Propose }
+        all_taken || !jobs.claimable(self)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    JobId,
+    JobId, Subject,
     validation::{Invalid, at_least_one, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -28,8 +28,8 @@ impl JobOp for Delete {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_least_one("list of jobs", self.jobs.len())?;
-        at_most("list of jobs", self.jobs.len(), BULK_JOBS_MAX, " jobs")
+        at_least_one(Subject::ListOfJobs, self.jobs.len())?;
+        at_most(Subject::ListOfJobs, self.jobs.len(), BULK_JOBS_MAX, " jobs")
     }
 
     fn weight_bytes(&self) -> usize {
@@ -42,6 +42,7 @@ impl JobOp for Delete {
             if jobs.was_made(*job) {
                 jobs.withdraw(*job);
                 jobs.statistics.dismiss(*job);
+                jobs.statistics.deletions += 1;
             }
         }
         jobs.note_deletion(at);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raftdeck_machine::At;
 use raftdeck_types::{
-    JobId,
+    JobId, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -58,7 +58,7 @@ impl JobOp for Deliver {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("number of commands", self.0.len(), MESSAGES_MAX, "")
+        at_most(Subject::NumberOfCommands, self.0.len(), MESSAGES_MAX, "")
     }
 
     fn weight_bytes(&self) -> usize {
@@ -78,7 +78,7 @@ impl JobOp for Delivered {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("number of commands", self.0.len(), MESSAGES_MAX, "")
+        at_most(Subject::NumberOfCommands, self.0.len(), MESSAGES_MAX, "")
     }
 
     fn weight_bytes(&self) -> usize {
@@ -102,7 +102,7 @@ mod tests {
             new_job::NewJob,
             options::{IfFailed, JobOption},
         },
-        ops::{Op, cancel::Cancel, submit_with::SubmitWith},
+        ops::{Op, Submit, cancel::Cancel},
     };
     use raftdeck_types::{JobId, JobState};
 
@@ -113,7 +113,7 @@ mod tests {
     fn submit(group: &mut Machine, after: Option<(JobId, IfFailed)>) -> JobId {
         let id = group.service().next_id;
         let options = Vec::from_iter(after.map(|(job, if_failed)| JobOption::After { job, if_failed }));
-        apply(group, Op::SubmitWith(SubmitWith { jobs: vec![(NewJob::default(), options)] }));
+        apply(group, Op::Submit(Submit::with_options(vec![(NewJob::default(), options)])));
         id
     }
 

@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, name},
 };
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ impl JobOp for SendEvent {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        name("event name", &self.event)
+        name(Subject::EventName, &self.event)
     }
 
     fn weight_bytes(&self) -> usize {

@@ -1,7 +1,10 @@
 //! Fail: attempts have failed. A job is retried after its backoff, or discarded.
 
 use raftdeck_machine::At;
-use raftdeck_types::validation::{Invalid, at_most};
+use raftdeck_types::{
+    Subject,
+    validation::{Invalid, at_most},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -30,10 +33,10 @@ impl JobOp for Failures {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("batch of failures", self.failures.len(), LEASES_MAX, " failures")?;
+        at_most(Subject::BatchOfFailures, self.failures.len(), LEASES_MAX, " failures")?;
         for failure in &self.failures {
-            at_most("error", failure.error.len(), ERROR_BYTES_MAX, " bytes")?;
-            at_most("retry-after", failure.retry_after_ms.unwrap_or(0), RETRY_MS_MAX, " ms")?;
+            at_most(Subject::Error, failure.error.len(), ERROR_BYTES_MAX, " bytes")?;
+            at_most(Subject::RetryAfter, failure.retry_after_ms.unwrap_or(0), RETRY_MS_MAX, " ms")?;
         }
         Ok(())
     }

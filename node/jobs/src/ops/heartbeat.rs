@@ -1,7 +1,10 @@
 //! Heartbeat: a worker extends the leases of the jobs that it runs, and hears whether it should stop.
 
 use raftdeck_machine::At;
-use raftdeck_types::validation::{Invalid, at_most, lease};
+use raftdeck_types::{
+    Subject,
+    validation::{Invalid, at_most, lease},
+};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -37,7 +40,7 @@ impl JobOp for Heartbeat {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("heartbeat", self.leases.len(), LEASES_MAX, " leases")?;
+        at_most(Subject::Heartbeat, self.leases.len(), LEASES_MAX, " leases")?;
         lease(self.lease_ms)
     }
 

@@ -16,7 +16,6 @@ mod fail;
 mod free;
 mod heartbeat;
 mod job_op;
-mod owned;
 mod owner;
 mod pause;
 mod purge;
@@ -39,19 +38,20 @@ mod trim;
 
 pub use self::{
     ack::*, bulk_step::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*,
-    fail::*, free::*, heartbeat::*, owned::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*,
-    report::*, requeue::*, resume::*, retry::*, set_limits::*, set_schedule::*, set_share::*, submit::*,
-    submit_checked::*, submit_with::*, trim::*,
+    fail::*, free::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*,
+    requeue::*, resume::*, retry::*, set_limits::*, set_schedule::*, set_share::*, submit::*, submit_checked::*,
+    trim::*,
 };
 
 use std::fmt;
 
-use raftdeck_machine::{Admission, At, Operation, SessionId, SessionOwner, SessionRefusal, digest};
+use raftdeck_machine::{At, Call, Operation, SessionId, SessionOwner, SessionRefusal, digest};
 use raftdeck_types::{JobId, JobState, validation::Invalid};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::{job_op::JobOp as _, tick::Tick};
 use crate::{
+    codec::Logged,
     job::{
         event::JobEvent,
         new_job::{NewJob, Submitted},
@@ -63,9 +63,8 @@ use crate::{
     },
 };
 
-/// Everything that can be done to jobs. New operations are added at the end: the place of an operation is its number in
-/// the log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Everything that can be done to jobs. `codec` has their forms in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     Submit(Submit),
     Claim(Claim),
@@ -74,44 +73,29 @@ pub enum Op {
     Fail(Failures),
     Cancel(Cancel),
     Tick,
-    /// Opens a client session. The machine does that: jobs know nothing of it.
-    OpenSession,
+    /// Opens a client session that only its owner may use. The machine does that: jobs know nothing of it.
+    OpenSession(SessionOwner),
+    /// Opens a session that has the same id in all groups. The machine does that.
+    JoinSession(SessionId),
     Retry(Retry),
     PauseQueue(PauseQueue),
     Purge(Purge),
     Release(Release),
     SetSchedule(SetSchedule),
     ChangeSchedule(ChangeSchedule),
-    /// Instead of a [`Resume`] while a member is older. The job waits for nothing.
-    Requeue(Requeue),
     Delete(Delete),
-    SubmitWith(SubmitWith),
     SendEvent(SendEvent),
     SetLimits(SetLimits),
-    /// Opens a session that only one user may use.
-    OpenSessionFor(SessionOwner),
     ChangeJob(ChangeJob),
-    Snooze(Snooze),
     Report(Report),
     Register(Register),
     Quiet(Quiet),
     Deliver(Deliver),
     Delivered(Delivered),
-    /// The leader makes it out of a [`SubmitWith`] that names other jobs or a lock.
-    SubmitChecked(SubmitChecked),
-    /// Opens a session that has the same id in all groups. The machine does that.
-    JoinSession(SessionId),
+    DeliverResults(DeliverResults),
     Relay(Relay),
     Trim(Trim),
-    /// A retry of a finished job. The leader makes it out of the client's [`Retry`].
-    Resume(Resume),
-    DeliverResults(DeliverResults),
-    /// For a schedule that has [`Extras`](crate::schedule::Extras).
-    SetScheduleWith(#[serde(with = "set_schedule::with_extras")] SetSchedule),
     BulkStep(BulkStep),
-    /// A claim with [`Claim::round_robin`]. Like the next one, [`Op::for_log`] makes it.
-    ClaimInTurn(Claim),
-    Owned(Owned),
     SetShare(SetShare),
     Free(Free),
 }
@@ -220,15 +204,14 @@ macro_rules! for_request {
     ($op:expr, $request:ident => $do:expr) => {
         match $op {
             Op::Submit($request) => $do,
-            Op::Claim($request) | Op::ClaimInTurn($request) => $do,
-            Op::Owned($request) => $do,
+            Op::Claim($request) => $do,
             Op::SetShare($request) => $do,
             Op::Free($request) => $do,
             Op::Heartbeat($request) => $do,
             Op::Ack($request) => $do,
             Op::Fail($request) => $do,
             Op::Cancel($request) => $do,
-            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) | Op::JoinSession(_) => {
+            Op::Tick | Op::OpenSession(_) | Op::JoinSession(_) => {
                 let $request = &Tick;
                 $do
             }
@@ -236,24 +219,19 @@ macro_rules! for_request {
             Op::PauseQueue($request) => $do,
             Op::Purge($request) => $do,
             Op::Release($request) => $do,
-            Op::SetSchedule($request) | Op::SetScheduleWith($request) => $do,
+            Op::SetSchedule($request) => $do,
             Op::ChangeSchedule($request) => $do,
-            Op::Requeue($request) => $do,
             Op::Delete($request) => $do,
-            Op::SubmitWith($request) => $do,
             Op::SendEvent($request) => $do,
             Op::SetLimits($request) => $do,
             Op::ChangeJob($request) => $do,
-            Op::Snooze($request) => $do,
             Op::Report($request) => $do,
             Op::Register($request) => $do,
             Op::Quiet($request) => $do,
             Op::Deliver($request) => $do,
             Op::Delivered($request) => $do,
-            Op::SubmitChecked($request) => $do,
             Op::Relay($request) => $do,
             Op::Trim($request) => $do,
-            Op::Resume($request) => $do,
             Op::BulkStep($request) => $do,
             Op::DeliverResults($request) => $do,
         }
@@ -261,39 +239,12 @@ macro_rules! for_request {
 }
 
 impl Op {
+    /// Opens a session without an owner.
+    pub const OPEN_SESSION: Op = Op::OpenSession(SessionOwner::NONE);
+
     /// Checks the request against the limits.
     pub fn validate(&self) -> Result<(), Invalid> {
         for_request!(self, request => request.validate())
-    }
-
-    /// What the leader does with it before it is in the log. `in_flight` are the claims that are not applied yet.
-    pub(crate) fn admit<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
-        match self.unowned() {
-            Op::Submit(submit) => submit.admit(jobs),
-            Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => submit.admit(jobs),
-            Op::Relay(relay) => relay.admit(jobs),
-            Op::Claim(claim) | Op::ClaimInTurn(claim) => claim.admit(jobs, in_flight.filter_map(Op::as_claim)),
-            Op::Requeue(_) | Op::Resume(_) => Requeue::admit(jobs),
-            _ => Admission::Propose,
-        }
-    }
-
-    /// The first format of the log that has this operation. Each release that adds operations has the next number.
-    pub fn format(&self) -> u32 {
-        use Op::*;
-        match self {
-            Claim(claim) if claim.takes_any_handler() => 4,
-            Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
-            | PauseQueue(_) => 0,
-            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SendEvent(_)
-            | SetLimits(_) | OpenSessionFor(_) => 1,
-            SubmitWith(submit) => submit.options().map(JobOption::format).max().unwrap_or(1),
-            ChangeJob(_) | Snooze(_) | Report(_) | Register(_) | Quiet(_) => 2,
-            Deliver(_) | Delivered(_) => 3,
-            SubmitChecked(_) | JoinSession(_) | Relay(_) | Trim(_) | Resume(_) | DeliverResults(_)
-            | SetScheduleWith(_) => 4,
-            BulkStep(_) | ClaimInTurn(_) | Owned(_) | SetShare(_) | Free(_) => 5,
-        }
     }
 
     /// The jobs that this submits, now or on a schedule.
@@ -308,31 +259,23 @@ impl Op {
     }
 
     pub(crate) fn jobs_with_options(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> {
-        let (plain, with_options, scheduled) = match self.unowned() {
-            Op::Submit(submit) => (&submit.jobs[..], &[][..], None),
-            Op::SubmitWith(submit) | Op::SubmitChecked(SubmitChecked { submit, .. }) => {
-                (&[][..], &submit.jobs[..], None)
-            }
-            Op::SetSchedule(set) | Op::SetScheduleWith(set) => (&[][..], &[][..], Some(&set.schedule)),
-            _ => Default::default(),
+        let (submit, schedule) = match self {
+            Op::Submit(submit) => (Some(submit), None),
+            Op::SetSchedule(set) => (None, Some(&set.schedule)),
+            _ => (None, None),
         };
-        let with_options = with_options.iter().map(|(job, options)| (job, &options[..]));
-        let scheduled = scheduled.map(|schedule| (&schedule.job, &schedule.extras.options[..]));
-        plain.iter().map(|job| (job, &[][..])).chain(with_options).chain(scheduled)
+        let scheduled = schedule.map(|schedule| (&schedule.job, &schedule.extras.options[..]));
+        submit.into_iter().flat_map(Submit::each).chain(scheduled)
     }
 
-    pub(crate) fn as_claim(&self) -> Option<&Claim> {
-        if let Op::Claim(claim) | Op::ClaimInTurn(claim) = self { Some(claim) } else { None }
+    pub fn as_claim(&self) -> Option<&Claim> {
+        if let Op::Claim(claim) = self { Some(claim) } else { None }
     }
 
     pub(crate) fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match self {
             Op::Submit(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::Claim(request) => Reply::Claimed(request.apply(jobs, at, events)),
-            Op::ClaimInTurn(request) => {
-                Reply::Claimed(Claim { round_robin: true, ..request.clone() }.apply(jobs, at, events))
-            }
-            Op::Owned(request) => request.apply(jobs, at, events),
             Op::SetShare(request) => Reply::ShareSet(request.apply(jobs, at, events)),
             Op::Free(request) => Reply::Freed(request.apply(jobs, at, events)),
             Op::Heartbeat(request) if request.is_quiet(jobs) => Reply::QuietHeartbeats(request.apply(jobs, at, events)),
@@ -340,30 +283,22 @@ impl Op {
             Op::Ack(request) => Reply::Acked(request.apply(jobs, at, events)),
             Op::Fail(request) => Reply::Failed(request.apply(jobs, at, events)),
             Op::Cancel(request) => Reply::Cancelled(request.apply(jobs, at, events)),
-            Op::Tick | Op::OpenSession | Op::OpenSessionFor(_) | Op::JoinSession(_) => {
-                Reply::Ticked { moved: Tick.apply(jobs, at, events) }
-            }
+            Op::Tick | Op::OpenSession(_) | Op::JoinSession(_) => Reply::Ticked { moved: Tick.apply(jobs, at, events) },
             Op::Retry(request) => Reply::Retried(request.apply(jobs, at, events)),
             Op::PauseQueue(request) => Reply::QueuePaused(request.apply(jobs, at, events)),
             Op::Purge(request) => Reply::Purged { before_ms: request.apply(jobs, at, events) },
             Op::Release(request) => Reply::Released(request.apply(jobs, at, events)),
-            Op::SetSchedule(request) | Op::SetScheduleWith(request) => {
-                Reply::Scheduled(request.apply(jobs, at, events))
-            }
+            Op::SetSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
             Op::ChangeSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
-            Op::Requeue(request) => Reply::Retried(request.apply(jobs, at, events)),
-            Op::Resume(request) => Reply::Retried(request.apply(jobs, at, events)),
             Op::DeliverResults(request) => {
                 request.apply(jobs, at, events);
                 Reply::Delivered
             }
             Op::BulkStep(request) => Reply::BulkStepped(request.apply(jobs, at, events)),
             Op::Delete(request) => Reply::Deleted { unfinished: request.apply(jobs, at, events) },
-            Op::SubmitWith(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::SendEvent(request) => Reply::EventSent { waiting: request.apply(jobs, at, events) },
             Op::SetLimits(request) => Reply::LimitsSet(request.apply(jobs, at, events)),
             Op::ChangeJob(request) => Reply::JobChanged(request.apply(jobs, at, events)),
-            Op::Snooze(request) => Reply::Released(request.apply(jobs, at, events)),
             Op::Report(request) => Reply::Reported(request.apply(jobs, at, events)),
             Op::Register(request) => Reply::Worker(request.apply(jobs, at, events)),
             Op::Deliver(request) => {
@@ -375,7 +310,6 @@ impl Op {
                 Reply::Delivered
             }
             Op::Quiet(request) => Reply::Worker(request.apply(jobs, at, events)),
-            Op::SubmitChecked(request) => Reply::Submitted(request.apply(jobs, at, events)),
             Op::Relay(request) => {
                 request.apply(jobs, at, events);
                 Reply::Delivered
@@ -391,36 +325,35 @@ impl Op {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OpenSession | Self::OpenSessionFor(_) | Self::JoinSession(_) => f.write_str("open a session"),
+            Self::OpenSession(_) | Self::JoinSession(_) => f.write_str("open a session"),
             op => f.write_str(&for_request!(op, request => request.describe())),
         }
     }
 }
 
 impl Operation for Op {
+    type Note = ();
+
     const TICK: Self = Self::Tick;
 
+    fn write<S: Serializer>(call: &Call<Self>, serializer: S) -> Result<S::Ok, S::Error> {
+        Logged::of(&call.op, call.user.as_deref()).serialize(serializer)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Self>, D::Error> {
+        Logged::deserialize(deserializer)?.into_call().map_err(serde::de::Error::custom)
+    }
+
     fn opens_session(&self) -> Option<SessionOwner> {
-        match self {
-            Self::OpenSession => Some(SessionOwner::NONE),
-            Self::OpenSessionFor(owner) => Some(*owner),
-            _ => None,
-        }
+        if let Self::OpenSession(owner) = self { Some(*owner) } else { None }
     }
 
     fn joins_session(&self) -> Option<SessionId> {
         if let Self::JoinSession(session) = self { Some(*session) } else { None }
     }
 
-    /// A request is the same whatever the leader has read for it.
     fn request_digest(&self) -> u64 {
-        match self {
-            Self::Requeue(requeue) | Self::Resume(Resume { requeue, .. }) => digest(&Self::Retry(requeue.request())),
-            Self::SubmitChecked(checked) => digest(&Self::SubmitWith(checked.submit.clone())),
-            Self::Owned(owned) => owned.op.request_digest(),
-            Self::ClaimInTurn(claim) => digest(&Self::Claim(claim.clone())),
-            op => digest(op),
-        }
+        digest(&Logged::as_requested(self))
     }
 
     fn weight_bytes(&self) -> usize {
@@ -429,16 +362,9 @@ impl Operation for Op {
 
     fn free_space_percent(&self) -> u64 {
         match self {
-            Self::Submit(_)
-            | Self::SubmitWith(_)
-            | Self::SubmitChecked(_)
-            | Self::SetSchedule(_)
-            | Self::SetScheduleWith(_)
-            | Self::Owned(_)
-            | Self::Resume(_)
-            | Self::Requeue(_) => 100,
+            Self::Submit(_) | Self::SetSchedule(_) | Self::Retry(Retry { record: Some(_), .. }) => 100,
             // The rest is for the results of the jobs that run already.
-            Self::Claim(_) | Self::ClaimInTurn(_) => 50,
+            Self::Claim(_) => 50,
             _ => 0,
         }
     }
@@ -448,15 +374,7 @@ impl Operation for Op {
         // leased twice under one token.
         !matches!(
             (earlier, self),
-            (
-                Self::Fail(_)
-                    | Self::Release(_)
-                    | Self::Snooze(_)
-                    | Self::ChangeJob(_)
-                    | Self::BulkStep(_)
-                    | Self::Free(_),
-                Self::Claim(_) | Self::ClaimInTurn(_)
-            )
+            (Self::Fail(_) | Self::Release(_) | Self::ChangeJob(_) | Self::BulkStep(_) | Self::Free(_), Self::Claim(_))
         )
     }
 }

@@ -6,7 +6,7 @@
 
 use raftdeck_machine::SessionOwner;
 
-use super::{Op, claim::Claim, register::Register, release::Snooze};
+use super::{Op, claim::Claim, register::Register};
 use crate::{
     job::new_job::NewJob,
     state::{Jobs, idempotency, lease::Lease},
@@ -20,12 +20,11 @@ impl Op {
             job.idempotency_key = job.idempotency_key.take().map(|key| idempotency::of_user(user, &key));
         };
         match self {
-            Op::Submit(submit) => submit.jobs.iter_mut().for_each(assign_key),
-            Op::SubmitWith(submit) => submit.jobs.iter_mut().for_each(|(job, _)| assign_key(job)),
+            Op::Submit(submit) => submit.jobs.iter_mut().for_each(|(job, _)| assign_key(job)),
             Op::Claim(Claim { worker, .. }) | Op::Register(Register { worker, .. }) => {
                 *worker = format!("{user}/{worker}").into();
             }
-            Op::OpenSession => *self = Op::OpenSessionFor(SessionOwner::named(user)),
+            Op::OpenSession(owner) => *owner = SessionOwner::named(user),
             _ => {}
         }
     }
@@ -34,7 +33,7 @@ impl Op {
     pub fn leases(&self) -> Vec<Lease> {
         match self {
             Op::Heartbeat(heartbeat) => heartbeat.leases.clone(),
-            Op::Release(release) | Op::Snooze(Snooze { release, .. }) => release.leases.clone(),
+            Op::Release(release) => release.leases.clone(),
             Op::Report(report) => vec![report.lease],
             Op::Ack(batch) => batch.acks.iter().map(|ack| Lease { job: ack.job, token: ack.token }).collect(),
             Op::Fail(batch) => batch.failures.iter().map(|fail| Lease { job: fail.job, token: fail.token }).collect(),

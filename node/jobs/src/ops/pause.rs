@@ -1,7 +1,7 @@
 //! Pause and resume a queue. What a pause means is in `paused.rs`.
 
 use raftdeck_machine::At;
-use raftdeck_types::{Name, queue_name, validation::Invalid};
+use raftdeck_types::{Name, Subject, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -36,7 +36,7 @@ impl JobOp for PauseQueue {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        queue_name("queue name", &self.queue)
+        queue_name(Subject::QueueName, &self.queue)
     }
 
     fn weight_bytes(&self) -> usize {

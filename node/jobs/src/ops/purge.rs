@@ -1,7 +1,7 @@
 //! Purge: deletes finished jobs.
 
 use raftdeck_machine::At;
-use raftdeck_types::{JobState, Name, queue_name, validation::Invalid};
+use raftdeck_types::{JobState, Name, Subject, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -31,9 +31,9 @@ impl JobOp for Purge {
     fn validate(&self) -> Result<(), Invalid> {
         if let Some(state) = self.state.filter(|state| !state.is_final()) {
             let limit = "only completed, cancelled and discarded jobs can be purged".into();
-            return Err(Invalid { what: "job state", value: state.to_string(), limit });
+            return Err(Invalid { what: Subject::JobState, value: state.to_string(), limit });
         }
-        self.queue.as_ref().map_or(Ok(()), |queue| queue_name("queue name", queue))
+        self.queue.as_ref().map_or(Ok(()), |queue| queue_name(Subject::QueueName, queue))
     }
 
     fn weight_bytes(&self) -> usize {

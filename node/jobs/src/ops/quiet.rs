@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, name},
 };
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ impl JobOp for Quiet {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        self.worker.splitn(2, '/').try_for_each(|part| name("worker name", part))
+        self.worker.splitn(2, '/').try_for_each(|part| name(Subject::WorkerName, part))
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) -> Self::Reply {

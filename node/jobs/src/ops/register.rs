@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_machine::{At, Tracked};
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, at_least_one, at_most, name},
 };
 use serde::{Deserialize, Serialize};
@@ -50,12 +50,12 @@ impl JobOp for Register {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        name("worker name", &self.worker)?;
-        at_least_one("list of handlers", self.handlers.len())?;
-        at_most("list of handlers", self.handlers.len(), NAMES_MAX, " names")?;
-        at_most("list of labels", self.labels.len(), LABELS_MAX, " labels")?;
-        self.handlers.iter().try_for_each(|handler| name("handler name", handler))?;
-        self.labels.keys().try_for_each(|label| name("label", label))
+        name(Subject::WorkerName, &self.worker)?;
+        at_least_one(Subject::ListOfHandlers, self.handlers.len())?;
+        at_most(Subject::ListOfHandlers, self.handlers.len(), NAMES_MAX, " names")?;
+        at_most(Subject::ListOfLabels, self.labels.len(), LABELS_MAX, " labels")?;
+        self.handlers.iter().try_for_each(|handler| name(Subject::HandlerName, handler))?;
+        self.labels.keys().try_for_each(|label| name(Subject::Label, label))
     }
 
     fn weight_bytes(&self) -> usize {

@@ -3,9 +3,9 @@
 //! Another group keeps the event in its outbox, with its log time. It reaches only the jobs that were submitted until then, so it
 //! may arrive late or twice.
 
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::At;
 use raftdeck_types::{
-    JobId, Name,
+    JobId, Name, Subject,
     validation::{Invalid, at_most, name},
 };
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Most events in an outbox.
-const LATE_EVENTS_MAX: usize = 100_000;
+pub(crate) const LATE_EVENTS_MAX: usize = 100_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Relay {
@@ -42,12 +42,11 @@ impl JobOp for Relay {
 
     fn validate(&self) -> Result<(), Invalid> {
         match self {
-            Relay::Keep { event, groups } => {
-                name("event name", event).and_then(|()| at_most("number of groups", groups.len(), MESSAGES_MAX, ""))
-            }
+            Relay::Keep { event, groups } => name(Subject::EventName, event)
+                .and_then(|()| at_most(Subject::NumberOfGroups, groups.len(), MESSAGES_MAX, "")),
             Relay::Receive(events) | Relay::Confirm(events) => {
-                at_most("number of events", events.len(), MESSAGES_MAX, "")?;
-                events.iter().try_for_each(|late| name("event name", &late.event))
+                at_most(Subject::NumberOfEvents, events.len(), MESSAGES_MAX, "")?;
+                events.iter().try_for_each(|late| name(Subject::EventName, &late.event))
             }
         }
     }
@@ -74,17 +73,6 @@ impl JobOp for Relay {
                     }
                 }
             }
-        }
-    }
-}
-
-impl Relay {
-    pub(super) fn admit(&self, jobs: &Jobs) -> Admission {
-        match jobs.outbox.events.len() {
-            kept if kept >= LATE_EVENTS_MAX && matches!(self, Relay::Keep { .. }) => {
-                Admission::Full(format!("{kept} events wait for groups that are down, the limit is {LATE_EVENTS_MAX}"))
-            }
-            _ => Admission::Propose,
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Release and snooze: a worker gives jobs back, because it stops or because they cannot run yet. The attempt does not count.
 
 use raftdeck_machine::At;
-use raftdeck_types::validation::{Invalid, at_most};
-use serde::{Deserialize, Serialize};
+use raftdeck_types::{
+    Subject,
+    validation::{Invalid, at_most},
+};
 
 use super::job_op::JobOp;
 use crate::{
@@ -14,20 +16,24 @@ use crate::{
     },
 };
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
     pub leases: Vec<Lease>,
+    /// How long the jobs wait afterwards.
+    pub delay_ms: u64,
 }
 
 impl JobOp for Release {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        format!("release {}", super::counted(self.leases.len(), "job"))
+        let verb = if self.delay_ms == 0 { "release" } else { "snooze" };
+        format!("{verb} {}", super::counted(self.leases.len(), "job"))
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        at_most("batch of leases", self.leases.len(), LEASES_MAX, " leases")
+        at_most(Subject::Snooze, self.delay_ms, RETRY_MS_MAX, " ms")?;
+        at_most(Subject::BatchOfLeases, self.leases.len(), LEASES_MAX, " leases")
     }
 
     fn weight_bytes(&self) -> usize {
@@ -35,44 +41,10 @@ impl JobOp for Release {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        self.give_back(0, jobs, at, events)
-    }
-}
-
-impl Release {
-    fn give_back(&self, delay_ms: u64, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> <Self as JobOp>::Reply {
-        let released: Vec<_> = self.leases.iter().map(|lease| jobs.release(*lease, delay_ms, at)).collect();
+        let released: Vec<_> = self.leases.iter().map(|lease| jobs.release(*lease, self.delay_ms, at)).collect();
         let span = settled_span(self.leases.iter().map(|lease| lease.job), &released);
         events.extend(span.map(|jobs| JobEvent::Released { jobs }));
         released
-    }
-}
-
-/// A release after which the jobs wait for some time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Snooze {
-    pub release: Release,
-    pub delay_ms: u64,
-}
-
-impl JobOp for Snooze {
-    type Reply = Vec<Result<Settled, LeaseRefusal>>;
-
-    fn describe(&self) -> String {
-        format!("snooze {}", super::counted(self.release.leases.len(), "job"))
-    }
-
-    fn validate(&self) -> Result<(), Invalid> {
-        at_most("snooze", self.delay_ms, RETRY_MS_MAX, " ms")?;
-        self.release.validate()
-    }
-
-    fn weight_bytes(&self) -> usize {
-        self.release.weight_bytes()
-    }
-
-    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        self.release.give_back(self.delay_ms, jobs, at, events)
     }
 }
 
@@ -93,7 +65,7 @@ mod tests {
     use crate::tests::*;
 
     fn release(log: &mut TestLog, lease: Lease) -> Result<Settled, LeaseRefusal> {
-        match log.apply(Op::Release(Release { leases: vec![lease] })) {
+        match log.apply(Op::Release(Release { leases: vec![lease], delay_ms: 0 })) {
             Reply::Released(released) => released[0],
             other => panic!("{other:?}"),
         }

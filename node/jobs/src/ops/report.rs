@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    Progress,
+    Progress, Subject,
     validation::{Invalid, at_most, name},
 };
 use serde::{Deserialize, Serialize};
@@ -42,12 +42,12 @@ impl JobOp for Report {
 
     fn validate(&self) -> Result<(), Invalid> {
         let Progress { steps, done, total, log } = &*self.progress;
-        at_most("list of steps", steps.len(), STEPS_MAX, " steps")?;
-        steps.keys().try_for_each(|step| name("step name", step))?;
-        at_most("sum of steps", self.progress.step_bytes(), STEP_BYTES_MAX, " bytes")?;
-        at_most("progress", done, total, "")?;
-        at_most("log", log.len(), LOG_LINES_MAX, " lines")?;
-        log.iter().try_for_each(|line| at_most("log line", line.len(), LOG_LINE_BYTES_MAX, " bytes"))
+        at_most(Subject::ListOfSteps, steps.len(), STEPS_MAX, " steps")?;
+        steps.keys().try_for_each(|step| name(Subject::StepName, step))?;
+        at_most(Subject::SumOfSteps, self.progress.step_bytes(), STEP_BYTES_MAX, " bytes")?;
+        at_most(Subject::Progress, done, total, "")?;
+        at_most(Subject::Log, log.len(), LOG_LINES_MAX, " lines")?;
+        log.iter().try_for_each(|line| at_most(Subject::LogLine, line.len(), LOG_LINE_BYTES_MAX, " bytes"))
     }
 
     fn weight_bytes(&self) -> usize {

@@ -10,14 +10,13 @@
 //!
 //! Otherwise the record is outdated, and the leader reads again.
 
-use raftdeck_machine::{Admission, At};
+use raftdeck_machine::At;
 use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
-use super::{job_op::JobOp, submit::refuse_if_full};
 use crate::{
-    Retry, RetryOutcome, RetryRefusal,
-    job::{Job, event::JobEvent, options::JobOption},
+    RetryOutcome, RetryRefusal,
+    job::{Job, options::JobOption},
     state::Jobs,
 };
 
@@ -38,47 +37,13 @@ pub struct ReadAt {
     pub finished: u64,
 }
 
-impl Requeue {
-    /// The operation that the client asked for.
-    pub fn request(&self) -> Retry {
-        Retry { job: self.job.id }
-    }
-}
-
-impl JobOp for Requeue {
-    type Reply = Result<RetryOutcome, RetryRefusal>;
-
-    fn describe(&self) -> String {
-        format!("retry finished job {}", self.job.id)
-    }
-
-    fn weight_bytes(&self) -> usize {
-        512 + self.job.payload_bytes() + self.job.end.result.len()
-    }
-
-    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let outcome = jobs.requeue(&self.job, self.read, at);
-        if outcome.is_ok_and(RetryOutcome::has_changed) {
-            events.push(JobEvent::Retried { job: self.job.id });
-        }
-        outcome
-    }
-}
-
-impl Requeue {
-    /// Whether there is room for one more live job.
-    pub(super) fn admit(jobs: &Jobs) -> Admission {
-        refuse_if_full(jobs).unwrap_or(Admission::Propose)
-    }
-}
-
 impl Jobs {
     /// As of now, for a record that is read next.
     pub fn read_at(&self, applied: u64) -> ReadAt {
         ReadAt { index: applied, finished: self.finish_seq }
     }
 
-    fn requeue(&mut self, record: &Job, read: ReadAt, at: At) -> Result<RetryOutcome, RetryRefusal> {
+    pub(super) fn requeue(&mut self, record: &Job, read: ReadAt, at: At) -> Result<RetryOutcome, RetryRefusal> {
         if self.live.contains_key(&record.id) || !self.was_made(record.id) {
             return self.retry(record.id, at);
         }
@@ -136,7 +101,9 @@ mod tests {
     }
 
     fn requeue(log: &mut TestLog, requeue: &Requeue) -> Result<RetryOutcome, RetryRefusal> {
-        let Reply::Retried(reply) = log.apply(Op::Requeue(requeue.clone())) else { panic!("not the reply to a retry") };
+        let Reply::Retried(reply) = log.apply(Op::Retry(requeue.clone().into())) else {
+            panic!("not the reply to a retry")
+        };
         reply
     }
 
@@ -204,9 +171,9 @@ mod tests {
         let mut log = TestLog::new();
         let job = discarded(&mut log).job;
         let (session, reading) = (log.open_session(), read(&log, job));
-        let first = log.call(session, 1, Op::Requeue(reading.clone()));
+        let first = log.call(session, 1, Op::Retry(reading.clone().into()));
         let later = Requeue { read: ReadAt { index: 99, ..reading.read }, ..reading };
-        assert_eq!(log.call(session, 1, Op::Requeue(later)), first);
-        assert_eq!(log.call(session, 1, Op::Retry(Retry { job })), first);
+        assert_eq!(log.call(session, 1, Op::Retry(later.into())), first);
+        assert_eq!(log.call(session, 1, Op::Retry(Retry::of(job))), first);
     }
 }

@@ -7,11 +7,10 @@ use raftdeck_machine::At;
 use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
-use super::{Requeue, RetryOutcome, RetryRefusal, job_op::JobOp};
+use super::{Requeue, RetryOutcome, RetryRefusal};
 use crate::{
     job::{
         Job,
-        event::JobEvent,
         options::{Condition, IfFailed, JobOption, Parent},
     },
     state::{Jobs, results::Parents},
@@ -19,34 +18,18 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
-    pub requeue: Requeue,
     pub parents: Parents,
     /// The job waits for nothing, and runs beside another one with its unique key.
     pub force: bool,
 }
 
-impl JobOp for Resume {
-    type Reply = Result<RetryOutcome, RetryRefusal>;
-
-    fn describe(&self) -> String {
-        self.requeue.describe()
-    }
-
-    fn weight_bytes(&self) -> usize {
-        self.requeue.weight_bytes() + self.parents.weight_bytes()
-    }
-
-    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let outcome = jobs.resume(self, at);
-        if outcome.is_ok_and(RetryOutcome::has_changed) {
-            events.push(JobEvent::Retried { job: self.requeue.job.id });
-        }
-        outcome
-    }
-}
-
 impl Jobs {
-    fn resume(&mut self, Resume { requeue, parents, force }: &Resume, at: At) -> Result<RetryOutcome, RetryRefusal> {
+    pub(super) fn resume(
+        &mut self,
+        requeue: &Requeue,
+        Resume { parents, force }: &Resume,
+        at: At,
+    ) -> Result<RetryOutcome, RetryRefusal> {
         let (record, id) = (&*requeue.job, requeue.job.id);
         match self.live.get(&id).map(|job| job.state) {
             // Another retry was first. This one must not override what the job waits for.

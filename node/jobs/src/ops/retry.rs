@@ -1,16 +1,31 @@
-//! Retry: a job that waits for its time becomes available now. For a finished job, the leader proposes a
-//! [`Resume`](super::Resume) instead.
+//! Retry: a job that waits for its time becomes available now. For a finished job, the leader adds what it has read.
 
 use raftdeck_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, LeaseToken};
 use serde::{Deserialize, Serialize};
 
-use super::job_op::JobOp;
+use super::{Requeue, Resume, job_op::JobOp};
 use crate::{job::event::JobEvent, state::Jobs};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retry {
     pub job: JobId,
+    /// The record of a job that has finished.
+    pub record: Option<Requeue>,
+    /// The parents of that job. Without them, it waits for nothing, as in release 0.2.0.
+    pub resume: Option<Resume>,
+}
+
+impl Retry {
+    pub fn of(job: JobId) -> Retry {
+        Retry { job, record: None, resume: None }
+    }
+}
+
+impl From<Requeue> for Retry {
+    fn from(record: Requeue) -> Retry {
+        Retry { job: record.job.id, record: Some(record), resume: None }
+    }
 }
 
 /// What a retry did.
@@ -79,11 +94,21 @@ impl JobOp for Retry {
     type Reply = Result<RetryOutcome, RetryRefusal>;
 
     fn describe(&self) -> String {
-        format!("retry job {}", self.job)
+        format!("retry {}job {}", if self.record.is_some() { "finished " } else { "" }, self.job)
+    }
+
+    fn weight_bytes(&self) -> usize {
+        let of_record = |Requeue { job, .. }: &Requeue| 512 + job.payload_bytes() + job.end.result.len();
+        self.record.as_ref().map_or(0, of_record)
+            + self.resume.as_ref().map_or(0, |resume| resume.parents.weight_bytes())
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let outcome = jobs.retry(self.job, at);
+        let outcome = match (&self.record, &self.resume) {
+            (None, _) => jobs.retry(self.job, at),
+            (Some(record), None) => jobs.requeue(&record.job, record.read, at),
+            (Some(record), Some(resume)) => jobs.resume(record, resume, at),
+        };
         if outcome.is_ok_and(RetryOutcome::has_changed) {
             events.push(JobEvent::Retried { job: self.job });
         }

@@ -1,7 +1,7 @@
 //! Set the limits of a queue, see `queue_limits.rs`.
 
 use raftdeck_machine::At;
-use raftdeck_types::{Name, queue_name, validation::Invalid};
+use raftdeck_types::{Name, Subject, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -39,7 +39,7 @@ impl JobOp for SetLimits {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        queue_name("queue name", &self.queue)?;
+        queue_name(Subject::QueueName, &self.queue)?;
         self.limits.validate()
     }
 
@@ -148,10 +148,10 @@ mod tests {
         );
         log.try_submit(vec![job(), job()]).unwrap();
         let session = log.open_session();
-        let submit = || Op::Submit(Submit { jobs: vec![job()] });
+        let submit = || Op::Submit(Submit::of(vec![job()]));
         let refused = log.call(session, 1, submit()).reply;
         assert!(matches!(refused, Reply::Submitted(Err(SubmitRefusal::QueueFull { .. }))));
-        assert!(matches!(submit().admit(log.jobs(), std::iter::empty()), Admission::Full(_)));
+        assert!(matches!(log.jobs().limit_reached(&submit(), None, u64::MAX), Some(crate::Limit::WaitingJobs { .. })));
         log.claim();
         assert!(matches!(log.call(session, 1, submit()).reply, Reply::Submitted(Ok(_))), "the same call runs now");
     }

@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, name},
 };
 use serde::{Deserialize, Serialize};
@@ -24,24 +24,7 @@ pub struct SetSchedule {
 
 impl From<SetSchedule> for Op {
     fn from(request: SetSchedule) -> Op {
-        if request.schedule.extras.is_empty() { Op::SetSchedule(request) } else { Op::SetScheduleWith(request) }
-    }
-}
-
-/// Writes a request as release 0.2.0 does, and then what that release does not know.
-pub(super) mod with_extras {
-    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
-
-    use super::SetSchedule;
-
-    pub(crate) fn serialize<S: Serializer>(request: &SetSchedule, serializer: S) -> Result<S::Ok, S::Error> {
-        (request, &request.schedule.extras).serialize(serializer)
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SetSchedule, D::Error> {
-        let (mut request, extras) = <(SetSchedule, _)>::deserialize(deserializer)?;
-        request.schedule.extras = extras;
-        Ok(request)
+        Op::SetSchedule(request)
     }
 }
 
@@ -77,7 +60,7 @@ impl JobOp for SetSchedule {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        name("schedule name", &self.name)?;
+        name(Subject::ScheduleName, &self.name)?;
         self.schedule.validate()
     }
 

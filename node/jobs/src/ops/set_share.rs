@@ -2,7 +2,7 @@
 
 use raftdeck_machine::At;
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, between},
 };
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ impl JobOp for SetShare {
 
     fn validate(&self) -> Result<(), Invalid> {
         let Some(bytes) = self.share.memory_bytes else { return Ok(()) };
-        between("share of memory", bytes, MEMORY_BYTES_MIN, MEMORY_BYTES_MAX, " bytes")
+        between(Subject::ShareOfMemory, bytes, MEMORY_BYTES_MIN, MEMORY_BYTES_MAX, " bytes")
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) -> Self::Reply {

@@ -2,29 +2,31 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_machine::{Admission, At, Feature};
+use raftdeck_machine::At;
 use raftdeck_types::{
-    JobId, JobState, Name,
+    JobId, JobState, Name, Subject,
     validation::{Invalid, at_least_one, at_most},
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Op, job_op::JobOp, submit_with::ParentsRead};
+use super::{Readings, job_op::JobOp, submit_with::ParentsRead};
 use crate::{
     job::{
         Job,
         event::{JobEvent, JobSpan},
         new_job::{NewJob, Submitted},
-        options::{JobOption, JobOptions, Parent},
+        options::{self, JobOption, JobOptions},
     },
-    limits::{BULK_BYTES_MAX, BULK_JOBS_MAX, LIVE_JOBS_MAX, MANY_JOBS},
+    limits::{BULK_BYTES_MAX, BULK_JOBS_MAX},
     state::{Jobs, idempotency::IdempotencyEntry},
 };
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Submit {
     /// They get ids in this order.
-    pub jobs: Vec<NewJob>,
+    pub jobs: Vec<(NewJob, Vec<JobOption>)>,
+    /// The leader adds this if a job names parents or a lock.
+    pub read: Option<Readings>,
 }
 
 /// Why no job of a submit was accepted.
@@ -64,42 +66,36 @@ impl JobOp for Submit {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        validate_bulk(&self.jobs)
+        self.jobs.iter().try_for_each(|(_, options)| options::validate(options))?;
+        at_most(Subject::NumberOfDifferentFencesInBulk, self.fences().len(), 1, "")?;
+        validate_bulk(self.jobs.iter().map(|(job, _)| job))
     }
 
     fn weight_bytes(&self) -> usize {
-        self.jobs.iter().map(NewJob::weight_bytes).sum()
+        let of_jobs: usize = self.jobs.iter().map(|(job, _)| job.weight_bytes()).sum();
+        let of_options: usize = self.options().map(JobOption::weight_bytes).sum();
+        of_jobs + of_options + self.read.as_ref().map_or(0, |read| read.parents.weight_bytes())
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        jobs.submit(self.jobs.iter().map(|job| (job, &[][..])), None, at, events)
+        match &self.read {
+            Some(read) => read.apply(self, jobs, at, events),
+            None => jobs.submit(self.each(), None, at, events),
+        }
     }
 }
 
 impl Submit {
-    pub(super) fn admit(&self, jobs: &Jobs) -> Admission {
-        jobs.admit_jobs(self.jobs.iter())
+    pub fn of(jobs: Vec<NewJob>) -> Submit {
+        Submit::with_options(jobs.into_iter().map(|job| (job, Vec::new())).collect())
+    }
+
+    pub fn with_options(jobs: Vec<(NewJob, Vec<JobOption>)>) -> Submit {
+        Submit { jobs, read: None }
     }
 }
 
 impl Jobs {
-    /// Whether there is room for these jobs and their keys.
-    pub(super) fn admit_jobs<'a>(&self, new: impl Iterator<Item = &'a NewJob> + Clone) -> Admission {
-        if let Some(full) = refuse_if_full(self) {
-            return full;
-        }
-        if !self.limited.table.is_empty() {
-            let mut queues = new.clone().map(|job| &job.queue);
-            if let Some(refusal) = queues.find_map(|queue| self.refuse_beyond_limit(queue, &mut BTreeMap::new()).err())
-            {
-                return Admission::Full(refusal.to_string());
-            }
-        }
-        let mut keys = new.filter_map(|job| job.idempotency_key.as_deref());
-        keys.find_map(|key| self.keys.refusal(key, &self.bounds, &self.ledger))
-            .map_or(Admission::Propose, Admission::Full)
-    }
-
     /// Submits jobs with their options: all of them or none.
     pub(super) fn submit<'a>(
         &mut self,
@@ -119,14 +115,9 @@ impl Jobs {
         Ok(submitted)
     }
 
-    /// Whether a submit would be refused now, as far as this group knows.
-    pub fn would_refuse(&self, op: &Op, read: &BTreeMap<JobId, Parent>, at: At) -> bool {
-        let conflict = match op {
-            Op::Submit(submit) => self.refuse_conflicts(submit.jobs.iter().map(|job| (job, &[][..])), None, at),
-            Op::SubmitWith(submit) => self.refuse_conflicts(submit.each(), Some(read), at),
-            _ => Ok(()),
-        };
-        conflict.is_err() || matches!(op.admit(self, std::iter::empty()), Admission::Full(_))
+    /// Why a submit would be refused if it were applied now, as far as this group knows.
+    pub fn conflict(&self, submit: &Submit, at: At) -> Option<SubmitRefusal> {
+        self.refuse_conflicts(submit.each(), submit.read.as_ref().map(|read| &read.parents.states), at).err()
     }
 
     /// Refuses a bulk in which a key was used for another request, either before or in the same bulk, or in which the options
@@ -173,7 +164,11 @@ impl Jobs {
     }
 
     /// Refuses a job that would have to wait in a queue with too many others. `new` are the jobs of the same bulk.
-    fn refuse_beyond_limit<'a>(&self, queue: &'a Name, new: &mut BTreeMap<&'a str, u64>) -> Result<(), SubmitRefusal> {
+    pub(crate) fn refuse_beyond_limit<'a>(
+        &self,
+        queue: &'a Name,
+        new: &mut BTreeMap<&'a str, u64>,
+    ) -> Result<(), SubmitRefusal> {
         let Some(limit) = self.limited.of(queue).and_then(|limits| limits.waiting).map(u64::from) else {
             return Ok(());
         };
@@ -222,21 +217,14 @@ impl Jobs {
     }
 }
 
-/// The refusal if there is no room for more live jobs.
-pub(super) fn refuse_if_full(jobs: &Jobs) -> Option<Admission> {
-    let (live, limit) =
-        (jobs.live_count(), if jobs.format.has(Feature::LargeBacklog) { LIVE_JOBS_MAX } else { MANY_JOBS });
-    (live >= limit).then(|| Admission::Full(format!("{live} jobs are not finished, the limit is {limit}")))
-}
-
 /// Checks jobs that are submitted together; an error names the job by its place, from 1.
 pub fn validate_bulk<'a>(
     jobs: impl IntoIterator<Item = &'a NewJob, IntoIter: ExactSizeIterator>,
 ) -> Result<(), Invalid> {
     let jobs = jobs.into_iter();
     let count = jobs.len();
-    at_least_one("bulk", count)?;
-    at_most("bulk", count, BULK_JOBS_MAX, " jobs")?;
+    at_least_one(Subject::Bulk, count)?;
+    at_most(Subject::Bulk, count, BULK_JOBS_MAX, " jobs")?;
     let mut payload_bytes = 0;
     for (place, job) in jobs.enumerate() {
         payload_bytes += job.payload.len();
@@ -247,7 +235,7 @@ pub fn validate_bulk<'a>(
             invalid
         })?;
     }
-    at_most("sum of payloads", payload_bytes, BULK_BYTES_MAX, " bytes")
+    at_most(Subject::SumOfPayloads, payload_bytes, BULK_BYTES_MAX, " bytes")
 }
 
 #[cfg(test)]
@@ -339,13 +327,15 @@ mod tests {
     #[test]
     fn new_keys_are_refused_when_there_are_too_many_and_no_key_is_dropped_early() {
         let mut log = TestLog::with_bounds(|bounds| bounds.keys_max = 2);
-        let admit = |log: &TestLog, jobs| log.jobs().admit(&Op::Submit(Submit { jobs }), std::iter::empty());
+        let admit = |log: &TestLog, jobs| {
+            log.jobs().limit_reached(&Op::Submit(Submit::of(jobs)), None, u64::MAX).map(|limit| limit.to_string())
+        };
         log.submit(keyed("a"));
         assert_eq!(log.jobs().next_due_ms(), None, "the next submits drop expired keys");
         log.wait(5).submit(keyed("b"));
-        let full = Admission::Full("2 idempotency keys are kept for 24 h each, the limit is 2".into());
+        let full = Some("2 idempotency keys are kept for 24 h each, the limit is 2".into());
         assert_eq!(admit(&log, vec![job(), keyed("c")]), full);
-        assert_eq!(admit(&log, vec![job(), keyed("a")]), Admission::Propose);
+        assert_eq!(admit(&log, vec![job(), keyed("a")]), None);
         log.submit(keyed("c")); // This submit was admitted before the limit was reached.
         assert!(log.submit(keyed("a")).duplicate);
 
@@ -353,7 +343,7 @@ mod tests {
         assert_eq!(log.jobs().next_due_ms(), Some(expires_ms));
         log.stamp_ms = expires_ms + 5;
         log.tick();
-        assert_eq!(admit(&log, vec![keyed("d")]), Admission::Propose);
+        assert_eq!(admit(&log, vec![keyed("d")]), None);
     }
 
     #[test]

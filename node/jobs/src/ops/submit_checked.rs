@@ -1,4 +1,4 @@
-//! Submit with what the leader has read for it: how its parents have ended, their results, and whether its sender holds a lock of group 1.
+//! What the leader has read for a submit: how its parents have ended, their results, and whether its sender holds a lock of group 1.
 //!
 //! `apply` sees neither the state database nor other groups. What the leader read there was true at some moment of the call. A parent
 //! that this group knows itself counts as it is now.
@@ -6,10 +6,10 @@
 //! A sender may lose its lock between the reading and the entry. Its submit is refused if one of a later holder has overtaken it.
 
 use raftdeck_machine::At;
-use raftdeck_types::{Name, validation::Invalid};
+use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
-use super::{SubmitRefusal, SubmitWith, job_op::JobOp};
+use super::{Submit, SubmitRefusal};
 use crate::{
     index::fences::LockReading,
     job::{event::JobEvent, new_job::Submitted},
@@ -20,38 +20,29 @@ use crate::{
 const LOCKS_MAX: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SubmitChecked {
-    pub submit: SubmitWith,
+pub struct Readings {
     pub parents: Parents,
     /// If the token of its fence held the lock in group 1. Otherwise the node checks it against the keys of this group.
     pub lock: Option<LockReading>,
 }
 
-impl JobOp for SubmitChecked {
-    type Reply = Result<Vec<Submitted>, SubmitRefusal>;
-
-    fn describe(&self) -> String {
-        self.submit.describe()
-    }
-
-    fn validate(&self) -> Result<(), Invalid> {
-        self.submit.validate()
-    }
-
-    fn weight_bytes(&self) -> usize {
-        self.submit.weight_bytes() + self.parents.weight_bytes()
-    }
-
-    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+impl Readings {
+    pub(super) fn apply(
+        &self,
+        submit: &Submit,
+        jobs: &mut Jobs,
+        at: At,
+        events: &mut Vec<JobEvent>,
+    ) -> Result<Vec<Submitted>, SubmitRefusal> {
         if let Some(job) = jobs.outdated_parent(&self.parents) {
             return Err(SubmitRefusal::Outdated { job });
         }
-        if let Some((reading, (lock, token))) = self.lock.zip(self.submit.fences().pop_first())
-            && !self.submit.is_repeat(jobs, at.now_ms)
+        if let Some((reading, (lock, token))) = self.lock.zip(submit.fences().pop_first())
+            && !submit.is_repeat(jobs, at.now_ms)
         {
             jobs.pass_fence(lock, token, reading, at)?;
         }
-        let submitted = jobs.submit(self.submit.each(), Some(&self.parents.states), at, events);
+        let submitted = jobs.submit(submit.each(), Some(&self.parents.states), at, events);
         self.parents.results.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
         submitted
     }
@@ -81,9 +72,9 @@ mod tests {
     use crate::tests::*;
 
     fn submit(log: &mut TestLog, option: JobOption, read: &[(JobId, Parent)], lock: Option<LockReading>) -> Reply {
-        let submit = SubmitWith { jobs: vec![(job(), vec![option])] };
+        let submit = Submit::with_options(vec![(job(), vec![option])]);
         let parents = Parents { states: read.iter().copied().collect(), ..Parents::default() };
-        log.apply(Op::SubmitChecked(SubmitChecked { submit, parents, lock }))
+        log.apply(Op::Submit(Submit { read: Some(Readings { parents, lock }), ..submit }))
     }
 
     #[test]

@@ -1,20 +1,15 @@
-//! Submit with options: new jobs that are unique, or that wait for other jobs or for events. All of them or none.
+//! The options of a submit: new jobs that are unique, or that wait for other jobs or for events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_machine::{Admission, At, Feature};
-use raftdeck_types::{
-    JobId, Name, scoped,
-    validation::{Invalid, at_most},
-};
-use serde::{Deserialize, Serialize};
+use raftdeck_machine::{At, Feature};
+use raftdeck_types::{JobId, Name, scoped};
 
-use super::{SubmitRefusal, job_op::JobOp, validate_bulk};
+use super::{Submit, SubmitRefusal};
 use crate::{
     job::{
-        event::JobEvent,
         new_job::{NewJob, Submitted},
-        options::{self, Condition, IfFailed, JobOption, JobOptions, Parent},
+        options::{Condition, IfFailed, JobOption, JobOptions, Parent},
         unique::IfExists,
     },
     state::Jobs,
@@ -23,36 +18,7 @@ use crate::{
 /// The parents as the leader has read them, if it has.
 pub(crate) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SubmitWith {
-    /// They get ids in this order.
-    pub jobs: Vec<(NewJob, Vec<JobOption>)>,
-}
-
-impl JobOp for SubmitWith {
-    type Reply = Result<Vec<Submitted>, SubmitRefusal>;
-
-    fn describe(&self) -> String {
-        format!("submit {}", super::counted(self.jobs.len(), "job"))
-    }
-
-    fn validate(&self) -> Result<(), Invalid> {
-        self.jobs.iter().try_for_each(|(_, options)| options::validate(options))?;
-        at_most("number of different fences in a bulk", self.fences().len(), 1, "")?;
-        validate_bulk(self.jobs.iter().map(|(job, _)| job))
-    }
-
-    fn weight_bytes(&self) -> usize {
-        let options = |options: &[JobOption]| options.iter().map(JobOption::weight_bytes).sum::<usize>();
-        self.jobs.iter().map(|(job, with)| job.weight_bytes() + options(with)).sum()
-    }
-
-    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        jobs.submit(self.each(), None, at, events)
-    }
-}
-
-impl SubmitWith {
+impl Submit {
     /// The locks and tokens that the sender must hold.
     pub fn fences(&self) -> BTreeSet<(&Name, i64)> {
         let fences = self.options().filter_map(|option| match option {
@@ -80,12 +46,12 @@ impl SubmitWith {
         }
     }
 
-    /// Whether the leader has to read something for it, see [`SubmitChecked`](super::SubmitChecked).
+    /// Whether the leader has to read something for it, see [`Readings`](super::Readings).
     pub fn needs_check(&self) -> bool {
         self.options().any(|option| matches!(option, JobOption::After { .. } | JobOption::Fence { .. }))
     }
 
-    pub(super) fn each(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> + Clone {
+    pub(crate) fn each(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> + Clone {
         self.jobs.iter().map(|(job, options)| (job, &options[..]))
     }
 
@@ -98,10 +64,6 @@ impl SubmitWith {
     /// The options of all its jobs.
     pub(crate) fn options(&self) -> impl Iterator<Item = &JobOption> {
         self.jobs.iter().flat_map(|(_, options)| options)
-    }
-
-    pub(super) fn admit(&self, jobs: &Jobs) -> Admission {
-        jobs.admit_jobs(self.jobs.iter().map(|(job, _)| job))
     }
 }
 

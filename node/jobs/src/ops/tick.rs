@@ -27,7 +27,7 @@ impl JobOp for Tick {
             jobs.uniques.drop_ended(at.now_ms, jobs.moves_left(0), &mut jobs.ledger);
             jobs.continue_sweeps();
         }
-        jobs.workers.drop_silent(steady_ms, &mut jobs.ledger);
+        jobs.workers.drop_silent(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
         let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_in_turn(at) } else { jobs.tick(at) };
         if moved > 0 {
             events.push(JobEvent::TimePassed { moved });

@@ -1,6 +1,8 @@
-//! Trim: deletes the oldest finished jobs of a group, so that all groups together keep no more than the cluster file says.
+//! Trim: deletes the oldest finished jobs of a group, which retention no longer keeps.
 
-use raftdeck_machine::At;
+use std::collections::BTreeSet;
+
+use raftdeck_machine::{At, Footprint, tree_bytes};
 use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
@@ -16,11 +18,47 @@ pub const TRIM_MAX: u64 = 50_000;
 /// Most times that a group reports.
 const SAMPLES_MAX: u64 = 1_000;
 
-/// Concerns only the queues without a retention rule of their own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trim {
-    /// Jobs that finished before this log time are deleted.
+    /// For a log with older members: jobs that finished before this log time are deleted, unless the settings of a replica give
+    /// their queue a rule of its own.
     pub before_ms: u64,
+    pub expiries: Vec<Expiry>,
+}
+
+/// Finished jobs that one rule of retention deletes. They are the same on every replica, whatever its settings are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expiry {
+    pub queues: Queues,
+    /// The jobs up to this position in the order of finishing are deleted, ...
+    pub through_seq: u64,
+    /// ... and those that finished before this log time.
+    pub before_ms: u64,
+}
+
+impl Footprint for Expiry {
+    fn heap_bytes(&self) -> u64 {
+        match &self.queues {
+            Queues::Only(name) => name.heap_bytes(),
+            Queues::AllBut(names) => tree_bytes::<Name>(names.len()) + names.iter().map(Name::heap_bytes).sum::<u64>(),
+        }
+    }
+}
+
+/// The queues of a rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Queues {
+    Only(Name),
+    AllBut(BTreeSet<Name>),
+}
+
+impl Queues {
+    pub fn contains(&self, queue: &str) -> bool {
+        match self {
+            Queues::Only(name) => name == queue,
+            Queues::AllBut(names) => !names.contains(queue),
+        }
+    }
 }
 
 /// The finished jobs that a group keeps.
@@ -32,6 +70,10 @@ pub struct Kept {
 }
 
 impl Trim {
+    pub fn before(before_ms: u64) -> Trim {
+        Trim { before_ms, ..Trim::default() }
+    }
+
     /// The distance between two jobs whose times a group reports.
     pub fn stride(surplus: u64) -> u64 {
         surplus.div_ceil(SAMPLES_MAX).max(1)
@@ -48,7 +90,7 @@ impl Trim {
         let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
         times.sort_unstable();
         let first_kept = times.get((surplus / Trim::stride(asked)) as usize).copied();
-        Some(Trim { before_ms: first_kept.or(times.last().map(|last| last + 1))? })
+        Some(Trim::before(first_kept.or(times.last().map(|last| last + 1))?))
     }
 }
 
@@ -60,6 +102,17 @@ impl JobOp for Trim {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) {
+        for expiry in &self.expiries {
+            // Jobs that finish from now on stay, whenever this is written.
+            jobs.expiries.push(Expiry {
+                queues: expiry.queues.clone(),
+                through_seq: expiry.through_seq.min(jobs.finish_seq),
+                before_ms: expiry.before_ms.min(at.now_ms),
+            });
+        }
+        if self.before_ms == 0 {
+            return;
+        }
         // No queue has an empty name. Storage takes it for the queues of the general rule.
         let before_ms = self.before_ms.min(at.now_ms);
         jobs.deleted.push(FinishedJobs { queue: Some(Name::default()), state: None, before_ms });

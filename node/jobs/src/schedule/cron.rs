@@ -4,7 +4,7 @@
 //! changes no schedule of an older one.
 
 use jiff::civil::Date;
-use raftdeck_types::validation::Invalid;
+use raftdeck_types::{Subject, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 const DAY_S: i64 = 24 * 60 * 60;
@@ -27,18 +27,18 @@ pub struct Cron {
 
 /// The name of a field, its least and its greatest number, and words for its numbers, of which three letters are enough.
 struct Field {
-    what: &'static str,
+    what: Subject,
     min: u32,
     max: u32,
     words: &'static [&'static str],
 }
 
-const SECOND: Field = Field { what: "second", min: 0, max: 59, words: &[] };
-const MINUTE: Field = Field { what: "minute", min: 0, max: 59, words: &[] };
-const HOUR: Field = Field { what: "hour", min: 0, max: 23, words: &[] };
-const DAY: Field = Field { what: "day of the month", min: 1, max: 31, words: &[] };
+const SECOND: Field = Field { what: Subject::Second, min: 0, max: 59, words: &[] };
+const MINUTE: Field = Field { what: Subject::Minute, min: 0, max: 59, words: &[] };
+const HOUR: Field = Field { what: Subject::Hour, min: 0, max: 23, words: &[] };
+const DAY: Field = Field { what: Subject::DayOfMonth, min: 1, max: 31, words: &[] };
 const MONTH: Field = Field {
-    what: "month",
+    what: Subject::Month,
     min: 1,
     max: 12,
     words: &[
@@ -58,7 +58,7 @@ const MONTH: Field = Field {
 };
 /// Sunday is 0 and 7.
 const WEEKDAY: Field = Field {
-    what: "day of the week",
+    what: Subject::DayOfWeek,
     min: 0,
     max: 7,
     words: &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"],
@@ -79,8 +79,11 @@ impl Cron {
             fields => fields,
         };
         let fields: Vec<&str> = whole.split_whitespace().collect();
-        let refuse =
-            |limit: &str| Invalid { what: "cron expression", value: format!("{expression:?}"), limit: limit.into() };
+        let refuse = |limit: &str| Invalid {
+            what: Subject::CronExpression,
+            value: format!("{expression:?}"),
+            limit: limit.into(),
+        };
         match fields[..] {
             [_, _, _, _, _, command, ..] if command.starts_with(['/', '.', '~', '$']) => {
                 return Err(refuse("expected only the times of a crontab line; the handler is named apart"));

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use raftdeck_types::validation::Invalid;
+use raftdeck_types::{Subject, validation::Invalid};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Schedule;
@@ -22,8 +22,11 @@ impl Extras {
     }
 
     pub(super) fn validate(&self) -> Result<(), Invalid> {
-        let refuse =
-            |value: &str, limit: &str| Invalid { what: "job of a schedule", value: value.into(), limit: limit.into() };
+        let refuse = |value: &str, limit: &str| Invalid {
+            what: Subject::JobOfSchedule,
+            value: value.into(),
+            limit: limit.into(),
+        };
         self.options.iter().try_for_each(|option| match option {
             JobOption::After { .. } => {
                 Err(refuse("after a single job", "which finishes only once; wait for a batch or an event instead"))

@@ -18,7 +18,7 @@ mod zone;
 use jiff::tz::TimeZone;
 use raftdeck_machine::{Footprint, Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
-    JobId, Name,
+    JobId, Name, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -58,7 +58,7 @@ pub struct Schedule {
 
 choice! {
     /// What a schedule does when its last job has not finished.
-    Overlap, "overlap" {
+    Overlap, Overlap {
         /// Leaves the time out.
         #[default]
         Skip = "skip",
@@ -71,7 +71,7 @@ choice! {
 
 choice! {
     /// Which missed times are made up.
-    CatchUp, "catch-up" {
+    CatchUp, CatchUp {
         /// The last one, unless a newer one is due.
         #[default]
         Last = "last",
@@ -201,19 +201,19 @@ impl Schedule {
     pub(crate) fn validate(&self) -> Result<(), Invalid> {
         self.zone.validate()?;
         self.job.validate()?;
-        at_most("payload of a schedule", self.job.payload.len(), SCHEDULE_PAYLOAD_BYTES_MAX, " bytes")?;
-        at_most("cron expression", self.expression.len(), NAME_BYTES_MAX, " bytes")?;
-        at_most("catch-up time", self.catch_up_ms, CATCH_UP_MS_MAX, " ms")?;
-        at_most("jitter", self.jitter_ms, JITTER_MS_MAX, " ms")?;
-        at_most("start time", self.start_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
-        at_most("end time", self.end_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
+        at_most(Subject::PayloadOfSchedule, self.job.payload.len(), SCHEDULE_PAYLOAD_BYTES_MAX, " bytes")?;
+        at_most(Subject::CronExpression, self.expression.len(), NAME_BYTES_MAX, " bytes")?;
+        at_most(Subject::CatchUpTime, self.catch_up_ms, CATCH_UP_MS_MAX, " ms")?;
+        at_most(Subject::Jitter, self.jitter_ms, JITTER_MS_MAX, " ms")?;
+        at_most(Subject::StartTime, self.start_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
+        at_most(Subject::EndTime, self.end_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
         let wrong = |what, value, limit: &str| Err(Invalid { what, value, limit: limit.into() });
         self.extras.validate()?;
         if self.job.idempotency_key.is_some() || self.job.run_at_ms.is_some() {
-            return wrong("job of a schedule", "with a time or an idempotency key".into(), "the schedule sets both");
+            return wrong(Subject::JobOfSchedule, "with a time or an idempotency key".into(), "the schedule sets both");
         }
         if self.next_ms(&self.zone.load(), 0).is_none() {
-            return wrong("cron expression", format!("{:?}", self.expression), "no such time ever comes");
+            return wrong(Subject::CronExpression, format!("{:?}", self.expression), "no such time ever comes");
         }
         Ok(())
     }

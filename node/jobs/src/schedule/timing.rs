@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use raftdeck_types::{
+    Subject,
     duration::{self, millis},
     validation::Invalid,
 };
@@ -35,7 +36,7 @@ impl<'a> Timing<'a> {
         let every =
             duration::parse(interval).filter(|every| every.subsec_nanos() == 0 && millis(*every) <= DELAY_MS_MAX);
         let every_s = every.and_then(|every| NonZeroU64::new(every.as_secs())).ok_or_else(|| Invalid {
-            what: "interval",
+            what: Subject::Interval,
             value: format!("{:?}", interval.trim()),
             limit: "expected whole seconds from 1s to 3650d, such as \"@every 90m\"".into(),
         })?;

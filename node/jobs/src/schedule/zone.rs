@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use jiff::{Timestamp, tz::TimeZone};
 use raftdeck_types::{
-    Name,
+    Name, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ pub struct Zone {
 choice! {
     /// What happens when a clock change leaves out or repeats a time of day that a schedule names. A schedule that runs in
     /// every hour ignores clock changes: it goes by the time that passes.
-    ClockChange, "clock change" {
+    ClockChange, ClockChange {
         /// A time that is left out runs at the moment of the change, a repeated one runs the first time.
         #[default]
         Once = "once",
@@ -43,11 +43,15 @@ choice! {
 
 impl Zone {
     pub(super) fn validate(&self) -> Result<(), Invalid> {
-        at_most("time zone", self.rules.len(), ZONE_BYTES_MAX, " bytes")?;
+        at_most(Subject::TimeZone, self.rules.len(), ZONE_BYTES_MAX, " bytes")?;
         if self.rules.is_empty() || TimeZone::tzif(&self.name, &self.rules).is_ok() {
             return Ok(());
         }
-        Err(Invalid { what: "time zone", value: format!("{:?}", self.name), limit: "its rules are malformed".into() })
+        Err(Invalid {
+            what: Subject::TimeZone,
+            value: format!("{:?}", self.name),
+            limit: "its rules are malformed".into(),
+        })
     }
 
     /// The zone for [`next`]. Rules that this release cannot read count as UTC: every replica of the release does the same.

@@ -6,7 +6,10 @@
 //!
 //! Nothing here asks which queue a job is in: a signal from another Raft group arrives as an operation (`outbox.rs`).
 
-use std::sync::Arc;
+use std::{
+    ops::Bound::{Excluded, Unbounded},
+    sync::Arc,
+};
 
 use raftdeck_machine::{At, Feature, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, JobState, Name};
@@ -28,7 +31,7 @@ pub(crate) struct Signal {
     before: JobId,
 }
 
-/// The key is the condition as text.
+/// The key is [`Condition::key`].
 #[derive(Clone, Debug)]
 pub(crate) struct SignalTable;
 
@@ -46,10 +49,12 @@ impl Table for SignalTable {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Blocked {
     pub(crate) waiting: Set<(Condition, JobId)>,
+    /// The jobs that a parent has cancelled, until the state database has them. Some may have been retried or deleted since.
+    pub(crate) cancelled: Set<(Condition, JobId)>,
     pub(crate) signals: Tracked<SignalTable>,
 }
 
-footprint!(Blocked { waiting, signals });
+footprint!(Blocked { waiting, cancelled, signals });
 
 impl Blocked {
     pub(crate) fn insert(&mut self, job: &Job) {
@@ -69,6 +74,9 @@ impl Blocked {
 
     /// Notes that a job has finished, if others wait for it.
     pub(crate) fn finished(&mut self, job: &Job, next_id: JobId) {
+        if job.cancelled_by().is_some() {
+            self.cancelled.extend(job.conditions().map(|condition| (condition, job.id)));
+        }
         if !self.waiting.is_empty() {
             self.signal(&Condition::Finished(job.id), Some(job.state), next_id);
         }
@@ -76,7 +84,7 @@ impl Blocked {
 
     pub(crate) fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
         if self.waiting_for(condition, before).next().is_some() {
-            let key = Name::from(condition.to_string());
+            let key = Name::from(condition.key());
             // A late signal of another group must not replace one for more jobs.
             if self.signals.get(&key).is_none_or(|pending| pending.before <= before) {
                 self.signals.insert(key, Signal { state, before });
@@ -86,7 +94,7 @@ impl Blocked {
 
     /// Whether the signal of a condition has not reached all its jobs.
     pub(crate) fn is_signalled(&self, condition: &Condition) -> bool {
-        self.signals.get(condition.to_string().as_str()).is_some()
+        self.signals.get(condition.key().as_str()).is_some()
     }
 
     /// The signal after this one, or else the first.
@@ -107,15 +115,24 @@ impl Blocked {
 impl Jobs {
     /// The blocked jobs that wait for a job, or for its batch.
     pub fn dependents(&self, job: &Job) -> impl Iterator<Item = Arc<Job>> {
-        let conditions = [Some(Condition::Finished(job.id)), job.scoped_batch().map(Condition::Batch)];
         let waiting =
-            conditions.into_iter().flatten().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
+            job.awaited_as().into_iter().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
         waiting.filter_map(|id| self.job(id))
     }
 
     /// The blocked jobs that wait for a job, which may be in another group.
     pub fn children(&self, parent: JobId) -> impl Iterator<Item = Arc<Job>> {
         self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).filter_map(|id| self.job(id))
+    }
+
+    /// The first jobs in memory after `after` that wait for a condition, or waited for it when a parent cancelled them.
+    pub fn held_dependents(&self, condition: &Condition, after: JobId, limit: usize) -> Vec<JobId> {
+        let later = (Excluded((condition.clone(), after)), Unbounded);
+        let of = |index: &Set<(Condition, JobId)>| {
+            let own = index.range(later.clone()).take_while(|(awaited, _)| awaited == condition);
+            Vec::from_iter(own.take(limit).map(|(_, job)| *job))
+        };
+        [of(&self.blocked.waiting), of(&self.blocked.cancelled)].concat()
     }
 
     /// An event happens. Returns how many jobs waited for it.
@@ -133,13 +150,13 @@ impl Jobs {
             && self.tick_has_room()
             && let Some((key, signal)) = self.blocked.next_signal(&last)
         {
-            let condition = Condition::parse(&key);
+            let condition = Condition::from_key(&key);
             let Some(job) = self.blocked.waiting_for(&condition, signal.before).next() else {
                 self.blocked.signals.remove(&key);
                 continue;
             };
-            let remembers = self.format.has(Feature::ParentResults);
-            match self.change_in_tick(job, at, |job| job.meet(&condition, signal.state, remembers, at)).state {
+            let format = self.format;
+            match self.change_in_tick(job, at, |job| job.meet(&condition, signal.state, format, at)).state {
                 JobState::Blocked => {}
                 JobState::Cancelled => cancelled.push(job),
                 _ => unblocked.push(job),

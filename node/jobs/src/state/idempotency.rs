@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Jobs,
     ledger::{Holding, Ledger},
+    limit_reached::Limit,
 };
 use crate::limits::Bounds;
 
@@ -119,14 +120,14 @@ impl IdempotencyKeys {
     }
 
     /// Why a submit with this key is refused, if there is no room for another one.
-    pub(crate) fn refusal(&self, key: &str, bounds: &Bounds, ledger: &Ledger) -> Option<String> {
+    pub(crate) fn refusal(&self, key: &str, bounds: &Bounds, ledger: &Ledger) -> Option<Limit> {
         let of_user = user_of(key).map(|user| (user, ledger.usage(user).of(Holding::IdempotencyKeys).count as usize));
-        let (whose, kept, limit) = match of_user {
-            Some((user, kept)) if kept >= user_max(bounds) => (format!(" of user {user}"), kept, user_max(bounds)),
-            _ => (String::new(), self.table.len(), bounds.keys_max),
+        let (user, kept, limit) = match of_user {
+            Some((user, kept)) if kept >= user_max(bounds) => (Some(user.into()), kept, user_max(bounds)),
+            _ => (None, self.table.len(), bounds.keys_max),
         };
         let is_refused = kept >= limit && self.table.get(key).is_none();
-        is_refused.then(|| format!("{kept} idempotency keys{whose} are kept for 24 h each, the limit is {limit}"))
+        is_refused.then_some(Limit::IdempotencyKeys { user, kept, limit })
     }
 
     /// When a tick should drop expired keys. Submits do that, too, but are refused while the keys take all room or memory.
@@ -179,7 +180,10 @@ mod tests {
             keys.insert(&of_user("eve", key), entry, &mut ledger);
         }
         let refusal = keys.refusal(&of_user("eve", "c"), &bounds, &ledger);
-        assert_eq!(refusal.unwrap(), "2 idempotency keys of user eve are kept for 24 h each, the limit is 2");
+        assert_eq!(
+            refusal.unwrap().to_string(),
+            "2 idempotency keys of user eve are kept for 24 h each, the limit is 2"
+        );
         assert_eq!(keys.refusal(&of_user("eve", "a"), &bounds, &ledger), None);
         assert_eq!(keys.refusal(&of_user("alice", "c"), &bounds, &ledger), None);
         keys.drop_expired(keys.due_ms(&bounds, &ledger).unwrap(), 2, &bounds, &mut ledger);

@@ -28,7 +28,7 @@ impl Limited {
     /// The limits that hold for one line of a queue.
     pub(super) fn of_line(&self, queue: &Name, line: &Name) -> QueueLimits {
         let earlier = self.sweeps.get(queue).and_then(|ranges| ranges.iter().rfind(|(after, _)| after < line));
-        earlier.map(|(_, limits)| limits).or_else(|| self.of(queue)).copied().unwrap_or_default()
+        earlier.map(|(_, limits)| *limits).or_else(|| self.of(queue)).unwrap_or_default()
     }
 }
 

@@ -34,6 +34,7 @@ footprint!(
         ledger,
         changed,
         deleted,
+        expiries,
     },
     fixed { bounds, next_id, finish_seq, skipped, format, changed_bytes, finished_digest, pace }
 );
@@ -53,6 +54,7 @@ impl Jobs {
     pub fn bounded_bytes(&self) -> u64 {
         let unwritten = self.finished.heap_bytes() + self.changed.heap_bytes() + self.withdrawals.heap_bytes();
         unwritten
+            + self.blocked.cancelled.heap_bytes()
             + self.recents.heap_bytes()
             + self.statistics.heap_bytes()
             + self.counts.idle_bytes()
@@ -67,14 +69,14 @@ impl Jobs {
     /// If a worker's operation takes more memory, about how much those of its kind hold already.
     pub fn held_by_workers(&self, op: &Op) -> Option<u64> {
         match op {
-            Op::Claim(_) | Op::ClaimInTurn(_) => Some(self.counts.total.get(JobState::Running) * JOB_BYTES),
+            Op::Claim(_) => Some(self.counts.total.get(JobState::Running) * JOB_BYTES),
             Op::Register(register) if register.grows(self) => Some(self.workers.table.heap_bytes()),
             _ => None,
         }
     }
 
     /// Names the user that holds the most. Unless that is a good part of all, it names the largest table instead.
-    pub(crate) fn describe_largest_holder(&self) -> Option<String> {
+    pub fn largest_holder(&self) -> Option<String> {
         let in_use = self.ledger.accounts.iter().map(|(user, usage)| (user, usage.without_reserved()));
         let largest = in_use.max_by_key(|(_, usage)| usage.bytes());
         if let Some((user, usage)) = largest.filter(|(_, usage)| usage.bytes() >= self.live_bytes() / 20) {

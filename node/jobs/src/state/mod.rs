@@ -13,8 +13,10 @@ mod firing;
 pub(crate) mod idempotency;
 pub(crate) mod lease;
 pub(crate) mod ledger;
+pub(crate) mod limit_reached;
 mod limit_sweep;
 mod live;
+pub(crate) mod losses;
 mod memory;
 pub(crate) mod outbox;
 mod pace;
@@ -50,6 +52,7 @@ use self::{
     workers::Workers,
 };
 use crate::{
+    Expiry,
     index::{
         counts::{Counts, QueueCounts},
         due::Due,
@@ -112,6 +115,8 @@ pub struct Jobs {
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
     pub(crate) deleted: Vec<FinishedJobs>,
+    /// Since the last [`Jobs::take_changed`].
+    pub(crate) expiries: Vec<Expiry>,
 }
 
 impl Default for Jobs {
@@ -157,20 +162,24 @@ impl Jobs {
             pace: Pace::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
+            expiries: Vec::new(),
         }
     }
 
     /// Changes a live job.
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
-        let claimed_at_ms = job.lease.as_ref().map(|lease| lease.claimed_at_ms);
+        let attempt = job
+            .lease
+            .as_ref()
+            .map(|lease| activity::WorkerEvent { worker: lease.worker.clone(), at_ms: lease.claimed_at_ms });
         let parents = Vec::from_iter(job.options.parents());
         let record = Arc::make_mut(&mut job);
         edit(record);
         if self.format.has(Feature::NotesOnDisk) {
             record.detach_long_notes();
         }
-        self.statistics.changed(&job, claimed_at_ms, at);
+        self.statistics.changed(&job, attempt.as_ref(), at);
         let job = self.put(job, at);
         parents.into_iter().for_each(|parent| self.release_result(parent));
         job
@@ -384,12 +393,12 @@ impl Jobs {
 
     /// The limits of a queue; the default if it has none.
     pub fn queue_limits(&self, queue: &str) -> QueueLimits {
-        self.limited.of(queue).copied().unwrap_or_default()
+        self.limited.of(queue).unwrap_or_default()
     }
 
     /// The queues with limits, by name.
-    pub fn limited_queues(&self) -> impl Iterator<Item = (&str, &QueueLimits)> {
-        self.limited.table.iter().map(|(queue, limits)| (queue.as_str(), limits))
+    pub fn limited_queues(&self) -> impl Iterator<Item = (&str, QueueLimits)> {
+        self.limited.table.iter().map(|(queue, stored)| (queue.as_str(), stored.limits()))
     }
 
     /// The jobs with keys: each line with its queue and its key, by name. There may be millions.

@@ -9,7 +9,7 @@
 
 use raftdeck_machine::{Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
-    JobId, JobState, Name, scoped,
+    JobId, JobState, Name, Subject, scoped,
     validation::{Invalid, between},
 };
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,9 @@ pub struct QueueLimits {
     pub rate_per_key: Option<Rate>,
     /// Jobs that wait: beyond them, submits are refused.
     pub waiting: Option<u32>,
+    /// How long a job may wait for a worker before that is a problem; 0 is no limit, and `None` the default. It changes no job.
+    #[serde(skip)]
+    pub max_wait_ms: Option<u64>,
 }
 
 /// At most this many in any period of this length.
@@ -50,15 +53,38 @@ pub(crate) struct Starts {
     parts: Vec<(u64, u32)>,
 }
 
+/// The row of a queue. Without a maximum wait, it has the form of earlier releases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredLimits {
+    limits: QueueLimits,
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "read_last")]
+    max_wait_ms: Option<u64>,
+}
+
+#[allow(clippy::unnecessary_wraps, reason = "serde requires this signature")]
+fn read_last<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    Ok(Option::deserialize(deserializer).unwrap_or_default())
+}
+
+impl StoredLimits {
+    fn of(limits: QueueLimits) -> StoredLimits {
+        StoredLimits { limits: QueueLimits { max_wait_ms: None, ..limits }, max_wait_ms: limits.max_wait_ms }
+    }
+
+    pub(crate) fn limits(&self) -> QueueLimits {
+        QueueLimits { max_wait_ms: self.max_wait_ms, ..self.limits }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct LimitTable;
 
 impl Table for LimitTable {
     const NAME: &'static str = "queue_limits";
     type Key = Name;
-    type Value = QueueLimits;
+    type Value = StoredLimits;
 
-    fn digest(queue: &Name, limits: &QueueLimits) -> u64 {
+    fn digest(queue: &Name, limits: &StoredLimits) -> u64 {
         digest(&("limits", queue, limits))
     }
 }
@@ -101,15 +127,15 @@ footprint!(Limited { table, starts, sweeps, due, rooms, withheld }, fixed { with
 impl QueueLimits {
     pub(crate) fn validate(&self) -> Result<(), Invalid> {
         for (what, limit) in [
-            ("number of running jobs", self.running),
-            ("number of running jobs per key", self.running_per_key),
-            ("number of waiting jobs", self.waiting),
+            (Subject::NumberOfRunningJobs, self.running),
+            (Subject::NumberOfRunningJobsPerKey, self.running_per_key),
+            (Subject::NumberOfWaitingJobs, self.waiting),
         ] {
             limit.map_or(Ok(()), |limit| between(what, limit as usize, 1, MANY_JOBS, ""))?;
         }
         for rate in [self.rate, self.rate_per_key].into_iter().flatten() {
-            between("number of jobs of a rate", rate.jobs, 1, RATE_JOBS_MAX, "")?;
-            between("period of a rate", rate.period_ms, RATE_MS_MIN, RATE_MS_MAX, " ms")?;
+            between(Subject::NumberOfJobsOfRate, rate.jobs, 1, RATE_JOBS_MAX, "")?;
+            between(Subject::PeriodOfRate, rate.period_ms, RATE_MS_MIN, RATE_MS_MAX, " ms")?;
         }
         Ok(())
     }
@@ -140,8 +166,8 @@ impl Limited {
         self.due = self.starts.iter().filter_map(|(scope, starts)| Some((starts.due_ms()?, scope.clone()))).collect();
     }
 
-    pub(crate) fn of(&self, queue: &str) -> Option<&QueueLimits> {
-        if self.table.is_empty() { None } else { self.table.get(queue) }
+    pub(crate) fn of(&self, queue: &str) -> Option<QueueLimits> {
+        if self.table.is_empty() { None } else { self.table.get(queue).map(StoredLimits::limits) }
     }
 
     /// How many jobs a queue gives now; `None` for all.
@@ -199,7 +225,7 @@ impl Limited {
             self.table.remove(queue);
             self.set_room(queue, 0, None);
         } else {
-            self.table.insert(queue.clone(), limits);
+            self.table.insert(queue.clone(), StoredLimits::of(limits));
         }
         self.set_starts(queue.clone(), Starts::default());
     }
@@ -232,7 +258,7 @@ impl Jobs {
     /// Counts the start of a job against the rates of its queue and its key.
     pub(crate) fn count_start(&mut self, job: JobId, now_ms: u64) {
         let Some(live) = (!self.limited.table.is_empty()).then(|| self.live.of(job)) else { return };
-        let Some(limits) = self.limited.of(&live.queue).copied() else { return };
+        let Some(limits) = self.limited.of(&live.queue) else { return };
         if let Some(rate) = limits.rate {
             self.limited.started(live.queue.clone(), rate, now_ms);
         }

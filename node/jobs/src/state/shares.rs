@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     Jobs,
     ledger::{Holding, Ledger, Usage, user_of_worker},
+    limit_reached::Limit,
 };
-use crate::{ChangeSchedule, JobOption, NewJob, Op, Resume, ScheduleChange, Unique, Until};
+use crate::{ChangeSchedule, JobOption, NewJob, Op, Retry, ScheduleChange, Unique, Until};
 
 /// Leases, registrations and steps may each take one part in so many beyond a share.
 const ALLOWANCE: u64 = 4;
@@ -52,11 +53,11 @@ impl Usage {
 
 impl Ledger {
     /// Why a user may add no data with so many new jobs.
-    pub(crate) fn refusal(&self, user: &str, new_jobs: u64) -> Option<String> {
+    pub(crate) fn refusal(&self, user: &str, new_jobs: u64) -> Option<Limit> {
         let limit = self.shares.get(user)?.jobs.unwrap_or(u64::MAX);
         let jobs = self.usage(user).of(Holding::Jobs).count + new_jobs;
         if new_jobs > 0 && jobs > limit {
-            return Some(format!("user {user} would have {jobs} unfinished jobs, its share is {limit}"));
+            return Some(Limit::ShareOfJobs { user: user.into(), jobs, share: limit });
         }
         self.memory_refusal(user, |_, _| true)
     }
@@ -68,11 +69,11 @@ impl Ledger {
     }
 
     /// Refuses a user that is at its share of memory, if `is_spent` says the same of its allowance.
-    fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<String> {
+    fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<Limit> {
         let share = self.shares.get(user)?.memory_bytes?;
         let usage = self.usage(user);
         let is_refused = usage.bytes() >= share && is_spent(&usage, share);
-        is_refused.then(|| format!("{}, its share is {}", usage.describe(user), size::format(share)))
+        is_refused.then(|| Limit::ShareOfMemory { user: user.into(), usage: usage.into(), share })
     }
 }
 
@@ -92,26 +93,22 @@ impl Jobs {
     }
 
     /// Why an operation is beyond the share of the user that would pay for it.
-    pub(crate) fn share_refusal(&self, op: &Op) -> Option<String> {
+    pub(crate) fn share_refusal(&self, op: &Op, user: Option<&str>) -> Option<Limit> {
         if self.ledger.shares.is_empty() {
             return None;
         }
-        if let Some(refusal) = self.table_refusal(op) {
+        if let Some(refusal) = self.table_refusal(op, user) {
             return Some(refusal);
         }
         match op {
-            Op::Owned(owned) => self.refusal_for(&owned.user, &owned.op),
-            Op::Requeue(requeue) | Op::Resume(Resume { requeue, .. }) => {
-                self.ledger.refusal(requeue.job.options.owner()?, 1)
-            }
+            Op::Submit(_) | Op::SetSchedule(_) => self.refusal_for(user?, op),
+            Op::Retry(Retry { record: Some(requeue), .. }) => self.ledger.refusal(requeue.job.options.owner()?, 1),
             Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
             }
-            Op::Claim(claim) | Op::ClaimInTurn(claim) => {
-                self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
-                    usage.of(Holding::Leases).bytes > share / ALLOWANCE
-                })
-            }
+            Op::Claim(claim) => self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
+                usage.of(Holding::Leases).bytes > share / ALLOWANCE
+            }),
             Op::Register(register) if register.grows(self) => {
                 self.ledger.memory_refusal(user_of_worker(&register.worker)?, |usage, share| {
                     usage.of(Holding::Workers).bytes > share / ALLOWANCE
@@ -128,9 +125,9 @@ impl Jobs {
     }
 
     /// Why the share of a user has no room for a submit or a schedule. A submit that is only repeated needs none.
-    pub fn refusal_for(&self, user: &str, op: &Op) -> Option<String> {
+    pub(crate) fn refusal_for(&self, user: &str, op: &Op) -> Option<Limit> {
         self.ledger.shares.get(user)?;
-        if let Op::SetSchedule(set) | Op::SetScheduleWith(set) = op.unowned() {
+        if let Op::SetSchedule(set) = op {
             return self.ledger.refusal(user, 0).filter(|_| set.grows(self, user));
         }
         let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
@@ -138,27 +135,14 @@ impl Jobs {
     }
 
     /// One bulk can name parents with gigabytes of results, so the room for those may not cross the share.
-    fn results_refusal(&self, user: &str, op: &Op) -> Option<String> {
+    fn results_refusal(&self, user: &str, op: &Op) -> Option<Limit> {
         let share = self.share(user).memory_bytes?;
         let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
         let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
         let unreserved = BTreeSet::from_iter(parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)));
         let needed = unreserved.len() as u64 * Holding::ResultRoom.price(0);
         let held = self.usage(user).bytes();
-        (needed > 0 && held + needed > share).then(|| {
-            let [held, needed, share] = [held, needed, share].map(size::format);
-            format!("user {user} holds {held} and needs {needed} for results of parents, its share is {share}")
-        })
-    }
-
-    /// Why a user may add no key and no key lease. Keys have no owner, so all `key_bytes` of the group count against its share, and
-    /// against half of the memory `limit`.
-    pub fn keys_refusal(&self, user: &str, key_bytes: u64, limit: u64) -> Option<String> {
-        let share = self.share(user).memory_bytes?.min(limit / 2);
-        (key_bytes >= share).then(|| {
-            let [held, share] = [key_bytes, share].map(size::format);
-            format!("user {user} may add no keys: all keys and their history hold {held}, its share is {share}")
-        })
+        (needed > 0 && held + needed > share).then(|| Limit::ShareForResults { user: user.into(), held, needed, share })
     }
 
     fn is_repeated(&self, job: &NewJob) -> bool {
@@ -166,23 +150,17 @@ impl Jobs {
     }
 
     /// Keys outlive their jobs by up to a day. So those of a user without a share get only half of the memory `limit`.
-    pub(crate) fn default_share_refusal(&self, op: &Op, limit: u64) -> Option<String> {
-        let Op::Owned(owned) = op else { return None };
-        let usage = self.usage(&owned.user).without_reserved();
+    pub(crate) fn default_share_refusal(&self, user: &str, op: &Op, limit: u64) -> Option<Limit> {
+        op.new_jobs().next()?;
+        let usage = self.usage(user).without_reserved();
         let kept_bytes = usage.of(Holding::IdempotencyKeys).bytes + usage.of(Holding::UniqueKeys).bytes;
-        if kept_bytes < limit / 2 || self.share(&owned.user).memory_bytes.is_some() {
+        if kept_bytes < limit / 2 || self.share(user).memory_bytes.is_some() {
             return None;
         }
         let is_period =
             |option: &JobOption| matches!(option, JobOption::Unique(Unique { until: Until::Time { .. }, .. }));
         let mut new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
         let adds_key = new.any(|(job, options)| job.idempotency_key.is_some() || options.iter().any(is_period));
-        adds_key.then(|| {
-            format!(
-                "{}, the limit for the keys of a user without a share is {}",
-                usage.describe(&owned.user),
-                size::format(limit / 2)
-            )
-        })
+        adds_key.then(|| Limit::KeysWithoutShare { user: user.into(), usage: usage.into(), limit: limit / 2 })
     }
 }

@@ -10,7 +10,7 @@ use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
 
 use super::{
     Jobs,
-    activity::{Activity, Overall, ScheduleFailures, WorkerEvent},
+    activity::{Activity, NEW_MS, Overall, ScheduleFailures, WorkerEvent},
 };
 use crate::job::{FinishedJobs, Job};
 
@@ -54,6 +54,8 @@ pub(crate) struct Statistics {
     swept: u64,
     /// When the first job was measured.
     begun_ms: Option<u64>,
+    /// How often jobs that may have failed were deleted on request.
+    pub(crate) deletions: u64,
     pub(super) overall: Overall,
 }
 
@@ -105,7 +107,7 @@ impl Flow {
 
 impl Footprint for Statistics {
     fn heap_bytes(&self) -> u64 {
-        let Self { flows, count, swept: _, begun_ms: _, overall } = self;
+        let Self { flows, count, swept: _, begun_ms: _, deletions: _, overall } = self;
         let trees = tree_bytes::<(Name, BTreeMap<Name, Box<Flow>>)>(flows.len())
             + flows.len() as u64 * tree_bytes::<(Name, Box<Flow>)>(count / flows.len().max(1));
         trees + (count * size_of::<Flow>()) as u64 + overall.heap_bytes()
@@ -113,26 +115,40 @@ impl Footprint for Statistics {
 }
 
 impl Statistics {
-    /// A live job changed. `claimed_at_ms` belongs to the lease that it had before.
-    pub(crate) fn changed(&mut self, job: &Job, claimed_at_ms: Option<u64>, at: At) {
-        match (claimed_at_ms, job.state) {
+    /// A live job changed. `attempt` is the start of the one that was running before.
+    pub(crate) fn changed(&mut self, job: &Job, attempt: Option<&WorkerEvent>, at: At) {
+        match (attempt, job.state) {
             (None, JobState::Running) => {
                 let Some(lease) = &job.lease else { return };
                 self.overall.started(&lease.worker, job, at.now_ms);
                 let Some((flow, _)) = self.flow(job, at) else { return };
                 flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.run_at_ms));
+                flow.activity.totals.started += 1;
+                if at.now_ms.saturating_sub(job.run_at_ms) >= NEW_MS {
+                    flow.activity.last_late_start_ms = at.now_ms;
+                }
+                flow.activity.last_start_needed_labels = job.options.needs().next().is_some();
                 flow.activity.last_start = Some(WorkerEvent { worker: lease.worker.clone(), at_ms: at.now_ms });
             }
             (None, JobState::Cancelled) => self.dismiss(job.id),
-            (None, _) | (Some(_), JobState::Running | JobState::Available | JobState::Scheduled) => {}
-            (Some(claimed_at_ms), state) => {
+            (None, JobState::Discarded) => {
                 self.overall.attempt_ended(job, at.now_ms);
                 let Some((flow, overall)) = self.flow(job, at) else { return };
-                let run_ms = at.now_ms.saturating_sub(claimed_at_ms);
+                flow.at(at.now_ms);
+                flow.activity.failed(job, None, at.now_ms, overall);
+            }
+            (None, _) | (Some(_), JobState::Running | JobState::Available | JobState::Scheduled) => {}
+            (Some(attempt), state) => {
+                self.overall.attempt_ended(job, at.now_ms);
+                let Some((flow, overall)) = self.flow(job, at) else { return };
+                let run_ms = at.now_ms.saturating_sub(attempt.at_ms);
+                flow.activity.last_end_ms = at.now_ms;
+                flow.activity.totals.ended += 1;
+                flow.activity.totals.run_ms = flow.activity.totals.run_ms.saturating_add(run_ms);
                 match state {
-                    JobState::Completed => flow.activity.completed(run_ms),
+                    JobState::Completed => flow.activity.completed(job.id, &attempt.worker, run_ms),
                     JobState::Cancelled => {}
-                    _ => flow.activity.failed(job, at.now_ms, overall),
+                    _ => flow.activity.failed(job, Some(attempt), at.now_ms, overall),
                 }
                 let minute = flow.at(at.now_ms);
                 minute.run.add(run_ms);
@@ -151,6 +167,7 @@ impl Statistics {
         if deleted.state.is_some_and(|state| state != JobState::Discarded) {
             return;
         }
+        self.deletions += 1;
         let queues = self.flows.iter().filter(|(queue, _)| deleted.queue.as_ref().is_none_or(|only| only == *queue));
         for failures in queues.flat_map(|(_, flows)| flows.values()).filter_map(|flow| flow.activity.failures) {
             if failures.last_ms < deleted.before_ms && !is_live(failures.last_job) {
@@ -198,6 +215,19 @@ impl Jobs {
         Some(&self.statistics.flows.get(queue)?.get(handler)?.activity)
     }
 
+    /// Whether this replica has seen any job of a queue start.
+    pub fn has_activity(&self, queue: &str) -> bool {
+        self.statistics
+            .flows
+            .get(queue)
+            .is_some_and(|flows| flows.values().any(|flow| flow.activity.totals.started > 0))
+    }
+
+    /// A number that changes when jobs are purged.
+    pub fn deletions(&self) -> u64 {
+        self.statistics.deletions
+    }
+
     /// Each queue and handler whose last failed job was neither cancelled nor deleted.
     pub fn activities_with_failures(&self) -> impl Iterator<Item = (&str, &str, &Activity)> {
         let all = self.statistics.flows.iter().flat_map(|(queue, flows)| {
@@ -207,6 +237,11 @@ impl Jobs {
         all.filter(move |(.., activity)| {
             activity.failures.is_some_and(|failures| failed_jobs.contains(&failures.last_job))
         })
+    }
+
+    /// Whether the last attempt of a schedule is known to have completed.
+    pub fn has_schedule_completed(&self, name: &str) -> bool {
+        self.statistics.overall.schedules.get(name).is_some_and(|failures| failures.attempts == 0)
     }
 
     /// By schedule. Some of these may have been removed since.
@@ -265,7 +300,7 @@ mod tests {
         log.submit(job());
         let waiting_since_ms = Some(log.machine.now_ms());
         let released = log.running(job());
-        log.apply(Op::Release(Release { leases: vec![released] }));
+        log.apply(Op::Release(Release { leases: vec![released], delay_ms: 0 }));
         let expected = HandlerStatistics {
             handler: "h".into(),
             since_ms: log.machine.now_ms() - SPAN_MIN_MS,

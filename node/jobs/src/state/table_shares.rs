@@ -3,6 +3,7 @@
 use super::{
     Jobs,
     ledger::{Holding, user_of_worker},
+    limit_reached::Limit,
 };
 use crate::{
     Op,
@@ -14,9 +15,9 @@ const ROWS_MIN: usize = 100;
 
 impl Jobs {
     /// Why an operation would leave too little of a table to other users.
-    pub(super) fn table_refusal(&self, op: &Op) -> Option<String> {
-        match (op, op.unowned()) {
-            (Op::Register(register), _) => {
+    pub(super) fn table_refusal(&self, op: &Op, user: Option<&str>) -> Option<Limit> {
+        match op {
+            Op::Register(register) => {
                 let user = user_of_worker(&register.worker)?;
                 let new_workers = usize::from(self.workers.table.get(&register.worker).is_none());
                 let free_workers = WORKERS_MAX.saturating_sub(self.workers.table.len());
@@ -25,20 +26,24 @@ impl Jobs {
                 self.rows_refusal(user, Holding::Workers, new_workers, free_workers)
                     .or_else(|| self.rows_refusal(user, Holding::RegisteredHandlers, new_handlers, free_handlers))
             }
-            (Op::Owned(owned), Op::SetSchedule(set) | Op::SetScheduleWith(set)) => {
+            Op::SetSchedule(set) => {
                 let new = usize::from(self.schedules.get(&set.name).is_none());
                 let free = self.bounds.schedules_max.saturating_sub(self.schedules.table.len());
-                self.rows_refusal(&owned.user, Holding::Schedules, new, free)
+                self.rows_refusal(user?, Holding::Schedules, new, free)
             }
             _ => None,
         }
     }
 
-    fn rows_refusal(&self, user: &str, holding: Holding, new: usize, free: usize) -> Option<String> {
+    fn rows_refusal(&self, user: &str, holding: Holding, new: usize, free: usize) -> Option<Limit> {
         self.ledger.shares.get(user)?;
         let own = self.usage(user).of(holding).count as usize;
         let limit = own.midpoint(free).max(ROWS_MIN);
-        (new > 0 && own + new > limit)
-            .then(|| format!("user {user} would have {} {}, its share is {limit}", own + new, holding.as_str()))
+        (new > 0 && own + new > limit).then(|| Limit::ShareOfRows {
+            user: user.into(),
+            holding,
+            rows: own + new,
+            share: limit,
+        })
     }
 }

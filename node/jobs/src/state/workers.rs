@@ -11,6 +11,8 @@ use raftdeck_machine::{Footprint as _, Map, Set, Table, Tracked, footprint, tree
 use raftdeck_types::{Name, scoped};
 use serde::{Deserialize, Serialize};
 
+use super::activity::{LastStart, NEW_MS, Presence};
+use super::statistics::Statistics;
 use super::{
     Jobs,
     ledger::{Holding, Ledger, user_of_worker},
@@ -74,6 +76,10 @@ pub(crate) fn list_bytes(handlers: &[Name], labels: &BTreeMap<Name, u32>) -> usi
 }
 
 impl Worker {
+    fn presence(&self) -> Presence {
+        if self.stopping { Presence::Left } else { Presence::Registered }
+    }
+
     fn count(&self, name: &str, change: i64, ledger: &mut Ledger) {
         if let Some(user) = user_of_worker(name) {
             ledger.count(user, Holding::Workers, 2 * name.len() + list_bytes(&self.handlers, &self.labels), change);
@@ -129,12 +135,15 @@ impl Workers {
         self.by_age.first().map(|(seen_ms, _)| seen_ms.saturating_add(WORKER_TTL_MS))
     }
 
-    pub(crate) fn drop_silent(&mut self, now_ms: u64, ledger: &mut Ledger) {
+    pub(crate) fn drop_silent(&mut self, now_ms: u64, ledger: &mut Ledger, statistics: &mut Statistics) {
         while self.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
             && let Some((_, name)) = self.by_age.pop_first()
         {
             if let Some(worker) = self.table.remove(&name) {
                 worker.count(&name, -1, ledger);
+                if let Some(mut start) = statistics.overall.starts.get_mut(&name) {
+                    start.presence = worker.presence();
+                }
             }
         }
     }
@@ -156,9 +165,23 @@ impl Jobs {
     /// Whether the last job that a worker has started since a time was new, and not more urgent than this priority. The worker would
     /// have preferred an older job of this priority from any of its queues.
     pub fn has_kept_up_since(&self, worker: &str, priority: u8, since_ms: u64) -> bool {
-        const NEW_MS: u64 = 2_000;
         let start = self.statistics.overall.starts.get(worker);
         start.is_some_and(|start| start.at_ms > since_ms && start.waited_ms < NEW_MS && start.priority >= priority)
+    }
+
+    pub fn last_start_of(&self, worker: &str) -> Option<&LastStart> {
+        self.statistics.overall.starts.get(worker)
+    }
+
+    /// The workers that run a job or have started one since a time. A name may come twice.
+    pub fn workers_at_work(&self, since_ms: u64) -> impl Iterator<Item = &Name> {
+        let recent = self.statistics.overall.starts.iter().filter(move |(_, start)| start.at_ms > since_ms);
+        self.workers.running.iter().map(|(name, _)| name).chain(recent.map(|(name, _)| name))
+    }
+
+    pub fn presence_of(&self, worker: &str) -> Presence {
+        let remembered = || self.last_start_of(worker).map_or(Presence::Unregistered, |start| start.presence);
+        self.workers.table.get(worker).map_or_else(remembered, Worker::presence)
     }
 
     pub fn is_worker_quiet(&self, worker: &str) -> bool {

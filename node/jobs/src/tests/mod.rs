@@ -24,15 +24,13 @@ pub(crate) use crate::{
     Claim, ClaimedJob, ClockChange, Command, Cron, Delete, Failure, Failures, Fire, Heartbeat, HistoryKind, IfExists,
     IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken, LimitsOutcome,
     LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress, Purge,
-    QueueLimits, Quiet, Rate, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry, RetryOutcome,
-    RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, SendEvent, SessionCall, SessionId,
-    SessionRefusal, SetLimits, SetSchedule, Settled, Snooze, Submit, SubmitRefusal, SubmitWith, Submitted, Unique,
-    Until, WorkerRefusal, Zone, limits::*, validate_bulk,
+    QueueLimits, Quiet, Rate, Readings, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry,
+    RetryOutcome, RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, SendEvent, SessionCall,
+    SessionId, SessionRefusal, SetLimits, SetSchedule, Settled, Submit, SubmitRefusal, Submitted, Unique, Until,
+    WorkerRefusal, Zone, limits::*, validate_bulk,
 };
 pub(crate) use bytes::Bytes;
-pub(crate) use raftdeck_machine::{
-    Admission, Answer, Key, Service as _, SessionLimits, decode_record, digest, encode_record,
-};
+pub(crate) use raftdeck_machine::{Answer, Key, Service as _, SessionLimits, decode_record, digest, encode_record};
 pub(crate) use serde::{Serialize, de::DeserializeOwned};
 pub(crate) use std::sync::Arc;
 
@@ -89,12 +87,12 @@ impl TestLog {
         self
     }
 
-    pub(crate) fn apply(&mut self, op: Op) -> Reply {
+    pub(crate) fn apply(&mut self, op: impl Into<Call>) -> Reply {
         self.apply_at(op, None).reply
     }
 
     pub(crate) fn open_session(&mut self) -> SessionId {
-        let Reply::SessionOpened { session } = self.apply(Op::OpenSession) else { panic!("no session") };
+        let Reply::SessionOpened { session } = self.apply(Op::OPEN_SESSION) else { panic!("no session") };
         session
     }
 
@@ -102,15 +100,15 @@ impl TestLog {
         self.apply_at(op, Some(SessionCall { session, seq }))
     }
 
-    pub(crate) fn apply_at(&mut self, op: Op, session: Option<SessionCall>) -> Answer<Reply> {
-        let command = Command::of(self.stamp_ms, op, session);
+    pub(crate) fn apply_at(&mut self, op: impl Into<Call>, session: Option<SessionCall>) -> Answer<Reply> {
+        let command = Command::of_call(self.stamp_ms, op.into().in_session(session));
         let mut answers = self.machine.apply(self.machine.applied() + 1, &command).answers;
         assert_eq!(answers.len(), 1);
         answers.remove(0)
     }
 
     pub(crate) fn try_submit(&mut self, jobs: Vec<NewJob>) -> Result<Vec<Submitted>, SubmitRefusal> {
-        let Reply::Submitted(reply) = self.apply(Op::Submit(Submit { jobs })) else {
+        let Reply::Submitted(reply) = self.apply(Op::Submit(Submit::of(jobs))) else {
             panic!("not the reply to a submit")
         };
         reply
@@ -121,7 +119,7 @@ impl TestLog {
     }
 
     pub(crate) fn submit_with(&mut self, job: NewJob, options: Vec<JobOption>) -> Result<Submitted, SubmitRefusal> {
-        let Reply::Submitted(reply) = self.apply(Op::SubmitWith(SubmitWith { jobs: vec![(job, options)] })) else {
+        let Reply::Submitted(reply) = self.apply(Op::Submit(Submit::with_options(vec![(job, options)]))) else {
             panic!("not the reply to a submit")
         };
         reply.map(|jobs| jobs[0])
@@ -187,7 +185,7 @@ impl TestLog {
     }
 
     pub(crate) fn retry(&mut self, job: JobId) -> Result<RetryOutcome, RetryRefusal> {
-        let Reply::Retried(reply) = self.apply(Op::Retry(Retry { job })) else { panic!("not the reply to a retry") };
+        let Reply::Retried(reply) = self.apply(Op::Retry(Retry::of(job))) else { panic!("not the reply to a retry") };
         reply
     }
 

@@ -205,7 +205,7 @@ impl Model {
 
     fn execute(&mut self, index: u64, op: &Op) -> Reply {
         let reply = self.run(index, op);
-        if !matches!(op, Op::Tick | Op::OpenSession) {
+        if !matches!(op, Op::Tick | Op::OpenSession(_)) {
             self.spread_signals(self.bounds.tick_moves_max);
         }
         reply
@@ -213,11 +213,7 @@ impl Model {
 
     fn run(&mut self, index: u64, op: &Op) -> Reply {
         match op {
-            Op::Submit(Submit { jobs }) => {
-                let jobs: Vec<_> = jobs.iter().map(|job| (job.clone(), Vec::new())).collect();
-                Reply::Submitted(self.submit(index, &jobs))
-            }
-            Op::SubmitWith(SubmitWith { jobs }) => Reply::Submitted(self.submit(index, jobs)),
+            Op::Submit(Submit { jobs, .. }) => Reply::Submitted(self.submit(index, jobs)),
             Op::SetLimits(SetLimits { queue, limits }) => Reply::LimitsSet(self.set_limits(queue, *limits)),
             Op::SendEvent(SendEvent { event }) => Reply::EventSent { waiting: self.happen(event) },
             Op::Claim(claim) => Reply::Claimed(self.claim(index, claim)),
@@ -228,9 +224,6 @@ impl Model {
                 } else {
                     Reply::Heartbeats(renewed)
                 }
-            }
-            Op::Snooze(Snooze { release, delay_ms }) => {
-                Reply::Released(release.leases.iter().map(|&lease| self.release(lease, *delay_ms)).collect())
             }
             Op::ChangeJob(ChangeJob { job, change }) => Reply::JobChanged(self.change_job(*job, *change)),
             Op::Report(report) => Reply::Reported(self.report(report)),
@@ -258,31 +251,22 @@ impl Model {
             ),
             Op::Cancel(Cancel { job }) => Reply::Cancelled(self.cancel(*job)),
             Op::Tick => Reply::Ticked { moved: self.tick() },
-            Op::OpenSessionFor(_) => unreachable!("the random logs have no users"),
-            Op::OpenSession => {
+            Op::OpenSession(_) => {
                 let session = SessionId(index);
                 let opened = Session { id: session, active_ms: self.now_ms, forgotten: false, calls: Vec::new() };
                 self.sessions.push(opened);
                 self.forget_sessions();
                 Reply::SessionOpened { session }
             }
-            Op::Retry(Retry { job }) => Reply::Retried(self.retry(*job)),
+            Op::Retry(Retry { job, record: None, .. }) => Reply::Retried(self.retry(*job)),
             Op::PauseQueue(PauseQueue { queue, paused }) => Reply::QueuePaused(self.pause(queue, *paused)),
-            Op::Release(Release { leases }) => {
-                Reply::Released(leases.iter().map(|&lease| self.release(lease, 0)).collect())
+            Op::Release(Release { leases, delay_ms }) => {
+                Reply::Released(leases.iter().map(|&lease| self.release(lease, *delay_ms)).collect())
             }
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
-            Op::Requeue(requeue) => Reply::Retried(self.requeue(requeue)),
-            Op::Delete(_)
-            | Op::ClaimInTurn(_)
-            | Op::Owned(_)
-            | Op::SetShare(_)
-            | Op::Free(_)
-            | Op::BulkStep(_)
-            | Op::SubmitChecked(_)
-            | Op::Resume(_)
-            | Op::SetScheduleWith(_) => {
+            Op::Retry(Retry { record: Some(requeue), .. }) => Reply::Retried(self.requeue(requeue)),
+            Op::Delete(_) | Op::SetShare(_) | Op::Free(_) | Op::BulkStep(_) => {
                 unreachable!("not among the random operations")
             }
             // A purge deletes records in storage, and outdates what was read before.
@@ -645,5 +629,5 @@ impl Model {
 
 /// What the client asked for.
 fn request(op: &Op) -> Op {
-    if let Op::Requeue(requeue) = op { Op::Retry(requeue.request()) } else { op.clone() }
+    if let Op::Retry(retry) = op { Op::Retry(Retry::of(retry.job)) } else { op.clone() }
 }

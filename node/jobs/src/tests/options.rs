@@ -40,7 +40,7 @@ fn keys_take_turns_by_their_weights() {
     let mut order = String::new();
     for (key, weight) in [("a", 1), ("b", 3)] {
         let options = vec![JobOption::Key(key.into()), JobOption::Weight { weight, turn: 0 }];
-        log.apply(Op::SubmitWith(SubmitWith { jobs: vec![(job(), options); 100] }));
+        log.apply(Op::Submit(Submit::with_options(vec![(job(), options); 100])));
         for _ in 0..8 {
             let lease = log.claim();
             order += log.job(lease.job).options.key().unwrap();
@@ -65,7 +65,7 @@ fn a_snoozed_job_keeps_its_attempts_and_its_place_in_its_key() {
     let mut log = TestLog::new();
     let jobs = [(); 2].map(|()| log.submit_with(job(), vec![JobOption::Key("k".into())]).unwrap().id);
     let leases = vec![log.claim()];
-    log.apply(Op::Snooze(Snooze { release: Release { leases }, delay_ms: 100 }));
+    log.apply(Op::Release(Release { leases, delay_ms: 100 }));
     assert_eq!(log.claim_from(&[], &["h"], 1), []);
     log.wait(100).tick();
     assert_eq!((log.claim().job, log.job(jobs[0]).attempt), (jobs[0], 1));
@@ -77,7 +77,7 @@ fn urgent_jobs_do_not_push_a_new_key_behind_a_backlog() {
     let mut last = 0;
     for (key, priority, runs) in [("backlog", 5, 0), ("urgent", 0, 10), ("new", 5, 2)] {
         let options = vec![JobOption::Key(key.into()), JobOption::Weight { weight: 1, turn: 0 }];
-        log.apply(Op::SubmitWith(SubmitWith { jobs: vec![(NewJob { priority, ..job() }, options); 10] }));
+        log.apply(Op::Submit(Submit::with_options(vec![(NewJob { priority, ..job() }, options); 10])));
         for _ in 0..runs {
             let lease = log.claim();
             log.ack(lease, "").unwrap();
@@ -104,6 +104,6 @@ fn a_conflict_in_a_bulk_names_the_unique_job_that_the_key_led_to() {
     let unique =
         vec![JobOption::Unique(Unique { key: "u".into(), until: Until::Finished, if_exists: IfExists::Return })];
     let job = log.submit_with(job(), unique.clone()).unwrap().id;
-    let reply = log.apply(Op::SubmitWith(SubmitWith { jobs: vec![(keyed("k"), unique), (keyed("k"), Vec::new())] }));
+    let reply = log.apply(Op::Submit(Submit::with_options(vec![(keyed("k"), unique), (keyed("k"), Vec::new())])));
     assert_eq!(reply, Reply::Submitted(Err(SubmitRefusal::KeyConflict { key: "k".into(), job })));
 }

@@ -1,9 +1,7 @@
 //! Retries of jobs that depend on others, and the results of parents.
 
 use super::*;
-use crate::{
-    ANY_HANDLER, Condition, FinishedParent, Message, Parcel, Parents, Resume, SubmitChecked, state::outbox::MessageKind,
-};
+use crate::{ANY_HANDLER, Condition, FinishedParent, Message, Parcel, Parents, Resume, state::outbox::MessageKind};
 
 fn after(job: JobId) -> JobOption {
     JobOption::After { job, if_failed: IfFailed::Cancel }
@@ -19,19 +17,22 @@ impl TestLog {
     }
 
     fn resume(&mut self, id: JobId, force: bool) -> Result<RetryOutcome, RetryRefusal> {
-        let Op::Requeue(requeue) = self.jobs().look_up(id, self.machine.applied()).retry() else {
+        let Retry { record: Some(requeue), .. } = self.jobs().look_up(id, self.machine.applied()).retry() else {
             panic!("job {id} has not failed")
         };
         let parents = self.read(requeue.job.options.parents());
-        let Reply::Retried(reply) = self.apply(Op::Resume(Resume { requeue, parents, force })) else {
+        let Reply::Retried(reply) =
+            self.apply(Op::Retry(Retry { resume: Some(Resume { parents, force }), ..requeue.into() }))
+        else {
             panic!("no retry")
         };
         reply
     }
 
     fn submit_checked(&mut self, parent: JobId, parents: Parents) -> Result<Vec<Submitted>, SubmitRefusal> {
-        let submit = SubmitWith { jobs: vec![(job(), vec![after(parent)])] };
-        let Reply::Submitted(reply) = self.apply(Op::SubmitChecked(SubmitChecked { submit, parents, lock: None }))
+        let submit = Submit::with_options(vec![(job(), vec![after(parent)])]);
+        let Reply::Submitted(reply) =
+            self.apply(Op::Submit(Submit { read: Some(Readings { parents, lock: None }), ..submit }))
         else {
             panic!("no submit")
         };
@@ -156,8 +157,13 @@ fn a_retry_of_dependents_leaves_a_blocked_job_waiting() {
     let mut log = TestLog::of_format_4();
     let parent = log.submit(job()).id;
     let child = log.submit_with(job(), vec![after(parent)]).unwrap().id;
-    let Op::Requeue(requeue) = log.jobs().look_up(child, 0).retry_unless_blocked() else { panic!("it would run now") };
-    log.apply(Op::Resume(Resume { requeue, parents: log.read([parent]), force: false }));
+    let Retry { record: Some(requeue), .. } = log.jobs().look_up(child, 0).retry_unless_blocked() else {
+        panic!("it would run now")
+    };
+    log.apply(Op::Retry(Retry {
+        resume: Some(Resume { parents: log.read([parent]), force: false }),
+        ..requeue.into()
+    }));
     assert_eq!(log.state(child), JobState::Blocked);
 }
 
@@ -165,9 +171,9 @@ fn a_retry_of_dependents_leaves_a_blocked_job_waiting() {
 fn a_job_gets_no_result_that_its_sender_may_not_read() {
     let mut log = TestLog::of_format_4();
     let [open, secret] = [(); 2].map(|()| log.submit(job()).id);
-    let mut submit = SubmitWith { jobs: vec![(job(), vec![after(open), after(secret)])] };
+    let mut submit = Submit::with_options(vec![(job(), vec![after(open), after(secret)])]);
     submit.withhold(&[secret].into());
-    log.apply(Op::SubmitChecked(SubmitChecked { submit, parents: log.read([open, secret]), lock: None }));
+    log.apply(Op::Submit(Submit { read: Some(Readings { parents: log.read([open, secret]), lock: None }), ..submit }));
     log.complete_next("open");
     log.complete_next("secret");
     let withheld = FinishedParent { result: None, ..completed(secret, "") };

@@ -206,6 +206,7 @@ fn queue_limits() -> impl Strategy<Value = QueueLimits> {
         || option::weighted(0.3, (1..4_u32, 1000..3000_u64).prop_map(|(jobs, period_ms)| Rate { jobs, period_ms }));
     (number(), rate(), number(), rate(), option::weighted(0.2, 3..9_u32)).prop_map(
         |(running, rate, running_per_key, rate_per_key, waiting)| QueueLimits {
+            max_wait_ms: running.map(u64::from),
             running,
             rate,
             running_per_key,
@@ -339,7 +340,7 @@ impl Bench {
     fn command(&mut self, action: Action, call: Option<(usize, u64)>, stamp_ms: u64) -> Option<Command> {
         if let Action::Repeat(back) = action {
             let calls = self.log.iter().rev().flatten().flat_map(|(command, _)| command.calls.iter().rev());
-            let Call { op, session } = calls.filter(|call| call.session.is_some()).nth(back)?.clone();
+            let Call { op, session, .. } = calls.filter(|call| call.session.is_some()).nth(back)?.clone();
             return Some(Command::of(stamp_ms, op, session));
         }
         let op = self.op(action)?;
@@ -356,14 +357,12 @@ impl Bench {
 
     fn op(&self, action: Action) -> Option<Op> {
         Some(match action {
-            Action::Submit(jobs) => Op::Submit(Submit { jobs }),
-            Action::SubmitWith(jobs) => Op::SubmitWith(SubmitWith { jobs }),
+            Action::Submit(jobs) => Op::Submit(Submit::of(jobs)),
+            Action::SubmitWith(jobs) => Op::Submit(Submit::with_options(jobs)),
             Action::SetLimits(queue, limits) => Op::SetLimits(SetLimits { queue: queue.into(), limits }),
             Action::SendEvent(event) => Op::SendEvent(SendEvent { event: event.into() }),
             Action::Op(op) => op,
-            Action::Snooze(pick, delay_ms) => {
-                Op::Snooze(Snooze { release: Release { leases: vec![self.pick(pick)] }, delay_ms })
-            }
+            Action::Snooze(pick, delay_ms) => Op::Release(Release { leases: vec![self.pick(pick)], delay_ms }),
             Action::Report(pick, name, value) => {
                 let progress = Progress { steps: [(name.into(), vec![value].into())].into(), ..Progress::default() };
                 Op::Report(Report { lease: self.pick(pick), progress: Box::new(progress) })
@@ -386,18 +385,18 @@ impl Bench {
                 Op::Fail(Failures { failures: failures.into_iter().map(failure).collect() })
             }
             Action::Release(picks) => {
-                Op::Release(Release { leases: picks.into_iter().map(|pick| self.pick(pick)).collect() })
+                Op::Release(Release { leases: picks.into_iter().map(|pick| self.pick(pick)).collect(), delay_ms: 0 })
             }
             Action::Cancel(job) => Op::Cancel(Cancel { job: JobId(job) }),
-            Action::Retry(job) => Op::Retry(Retry { job: JobId(job) }),
-            Action::Requeue(Some(back), _) => Op::Requeue(self.readings.iter().rev().nth(back)?.clone()),
-            Action::Requeue(None, job) => Op::Requeue(self.read(self.finals.get(&JobId(job))?)),
+            Action::Retry(job) => Op::Retry(Retry::of(JobId(job))),
+            Action::Requeue(Some(back), _) => Op::Retry(self.readings.iter().rev().nth(back)?.clone().into()),
+            Action::Requeue(None, job) => Op::Retry(self.read(self.finals.get(&JobId(job))?).into()),
             Action::Pause(queue, paused) => Op::PauseQueue(PauseQueue { queue: queue.into(), paused }),
             Action::Purge(older_than_ms) => Op::Purge(Purge { queue: None, state: None, older_than_ms }),
             Action::SetSchedule(request) => Op::SetSchedule(*request),
             Action::ChangeSchedule(request) => Op::ChangeSchedule(request),
             Action::Tick => Op::Tick,
-            Action::Open => Op::OpenSession,
+            Action::Open => Op::OPEN_SESSION,
             Action::Repeat(_) | Action::Nothing => return None,
         })
     }
@@ -633,7 +632,11 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         tables_digest = tables_digest.wrapping_add(row);
     }
     for (queue, record) in tables.rows("queue_limits") {
-        let row = digest(&("limits", text(queue), decode_record::<QueueLimits>(&record).unwrap()));
+        let row = digest(&(
+            "limits",
+            text(queue),
+            decode_record::<crate::state::queue_limits::StoredLimits>(&record).unwrap(),
+        ));
         tables_digest = tables_digest.wrapping_add(row);
     }
     for (scope, record) in tables.rows("starts") {

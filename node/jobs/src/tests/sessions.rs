@@ -4,7 +4,7 @@ use super::*;
 use crate::limits;
 
 fn submit() -> Op {
-    Op::Submit(Submit { jobs: vec![job()] })
+    Op::Submit(Submit::of(vec![job()]))
 }
 
 fn claim(max_jobs: u32) -> Op {
@@ -157,7 +157,7 @@ fn with_too_many_sessions_the_longest_idle_one_is_dropped() {
 fn with_too_large_answers_the_longest_idle_session_is_dropped() {
     let mut log = TestLog::with_session_limits(|limits| limits.bytes_max = 200);
     let (a, b) = (log.open_session(), log.open_session());
-    let bulk = |jobs| Op::Submit(Submit { jobs: vec![job(); jobs] });
+    let bulk = |jobs| Op::Submit(Submit::of(vec![job(); jobs]));
     log.call(a, 1, bulk(20));
     log.wait(1).call(b, 1, bulk(20));
     repeat(&mut log, b, 1, bulk(20));

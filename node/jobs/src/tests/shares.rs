@@ -3,13 +3,13 @@
 use super::*;
 use crate::{Block, Free, FreeCursor, Holding, SetShare, Share, Stored, Usage};
 
-pub(super) fn by(user: &str, mut op: Op) -> Op {
+pub(super) fn by(user: &str, mut op: Op) -> Call {
     op.assign_to(user);
-    op.for_log(Some(user), |_| true)
+    Call::of(op).by(user)
 }
 
-fn submit(user: &str, jobs: Vec<NewJob>) -> Op {
-    by(user, Op::Submit(Submit { jobs }))
+fn submit(user: &str, jobs: Vec<NewJob>) -> Call {
+    by(user, Op::Submit(Submit::of(jobs)))
 }
 
 fn with_share(memory_bytes: Option<u64>, jobs: Option<u64>) -> TestLog {
@@ -18,17 +18,17 @@ fn with_share(memory_bytes: Option<u64>, jobs: Option<u64>) -> TestLog {
     log
 }
 
-fn is_admitted(log: &TestLog, op: &Op) -> bool {
-    log.jobs().admit(op, std::iter::empty()) == Admission::Propose
+fn is_admitted(log: &TestLog, call: &Call) -> bool {
+    log.jobs().limit_reached(&call.op, call.user.as_deref(), u64::MAX).is_none()
 }
 
-fn keys_and_periods(user: &str, count: usize) -> Op {
+fn keys_and_periods(user: &str, count: usize) -> Call {
     let job = |number| {
         let key = Name::from(format!("{user}-{number}"));
         let until = Until::Time { period_ms: 60_000 };
         (keyed(&key), vec![JobOption::Unique(Unique { key, until, if_exists: IfExists::Return })])
     };
-    by(user, Op::SubmitWith(SubmitWith { jobs: (0..count).map(job).collect() }))
+    by(user, Op::Submit(Submit::with_options((0..count).map(job).collect())))
 }
 
 #[test]
@@ -74,7 +74,8 @@ fn a_user_at_its_share_can_run_its_jobs_but_not_lease_them_all() {
 fn the_keys_of_a_user_without_a_share_get_half_of_the_memory() {
     let mut log = TestLog::with_steps_of(10);
     log.apply(keys_and_periods("shop", 100));
-    let is_refused = |user, job, limit| log.jobs().unfair_use(&submit(user, vec![job]), limit).is_some();
+    let is_refused =
+        |user, job, limit| log.jobs().default_share_refusal(user, &submit(user, vec![job]).op, limit).is_some();
     assert!(is_refused("shop", keyed("new"), 100_000));
     assert!(!is_refused("shop", keyed("new"), 200_000));
     assert!(!is_refused("shop", job(), 100_000));
@@ -154,7 +155,7 @@ fn a_job_that_keeps_failing_has_paid_for_its_history_at_its_submit() {
 fn children_reserve_room_for_results_and_results_stop_no_claim() {
     let child_of = |parent| {
         let after = JobOption::After { job: JobId(parent), if_failed: IfFailed::Cancel };
-        by("shop", Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![after])] }))
+        by("shop", Op::Submit(Submit::with_options(vec![(job(), vec![after])])))
     };
     let mut log = with_share(Some(100_000), None);
     log.apply(submit("shop", vec![job(); 2]));
@@ -171,13 +172,13 @@ fn children_reserve_room_for_results_and_results_stop_no_claim() {
     assert!(is_admitted(&log, &by("shop", Op::Claim(claim_of(&[], &["h".into()])))));
 }
 
-fn set_schedule(user: &str, name: &str, payload: &'static str) -> Op {
+fn set_schedule(user: &str, name: &str, payload: &'static str) -> Call {
     let schedule = Box::new(Schedule { job: NewJob { payload: payload.into(), ..job() }, ..every_5s(Overlap::Skip) });
     by(user, SetSchedule { name: name.into(), schedule, replace: true }.into())
 }
 
-fn change_schedule(change: ScheduleChange) -> Op {
-    Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change })
+fn change_schedule(change: ScheduleChange) -> Call {
+    Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change }).into()
 }
 
 #[test]
@@ -205,13 +206,13 @@ fn a_schedule_without_a_payer_gets_one_who_also_pays_for_its_history() {
     assert_eq!(history_bytes(&log), 0);
 }
 
-fn register(user: &str, worker: &str, handler: &str) -> Op {
+fn register(user: &str, worker: &str, handler: &str) -> Call {
     by(user, Op::Register(Register { worker: worker.into(), handlers: vec![handler.into()], ..Register::default() }))
 }
 
 #[test]
 fn a_user_with_a_share_leaves_half_of_each_table() {
-    let rows: [fn(&str, &str) -> Op; 3] = [
+    let rows: [fn(&str, &str) -> Call; 3] = [
         |user, name| register(user, name, "h"),
         |user, name| register(user, "w", name),
         |user, name| set_schedule(user, name, ""),

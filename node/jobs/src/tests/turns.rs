@@ -5,7 +5,9 @@ use super::*;
 fn claim_in_turn(log: &mut TestLog, queues: &[Name], max_jobs: u32) -> String {
     let worker = format!("w{}", log.machine.applied()).into();
     let claim = Claim { worker, max_jobs, ..claim_of(queues, &["h".into()]) };
-    let Reply::Claimed(jobs) = log.apply(Op::ClaimInTurn(claim)) else { panic!("not the reply to a claim") };
+    let Reply::Claimed(jobs) = log.apply(Op::Claim(Claim { round_robin: true, ..claim })) else {
+        panic!("not the reply to a claim")
+    };
     jobs.iter().map(|job| job.queue.as_str()).collect()
 }
 
@@ -25,7 +27,9 @@ fn round_robin_continues_from_claim_to_claim_and_skips_closed_queues() {
 #[test]
 fn round_robin_falls_back_to_the_default_order_while_a_member_is_older() {
     let claim = claim_of(&[], &["h".into()]);
-    assert_eq!(Op::Claim(Claim { round_robin: true, ..claim.clone() }).for_log(None, |_| false), Op::Claim(claim));
+    let mut op = Op::Claim(Claim { round_robin: true, ..claim.clone() });
+    op.downgrade(|_| false);
+    assert_eq!(op, Op::Claim(claim));
 }
 
 #[test]
@@ -41,7 +45,7 @@ fn a_burst_of_due_jobs_delays_no_other_queue_and_no_schedule() {
 #[test]
 fn an_event_for_many_jobs_delays_no_other_event() {
     let mut log = TestLog::with_steps_of(10);
-    log.apply(Op::SubmitWith(SubmitWith { jobs: vec![(job(), vec![JobOption::Event("a".into())]); 100] }));
+    log.apply(Op::Submit(Submit::with_options(vec![(job(), vec![JobOption::Event("a".into())]); 100])));
     let other = log.submit_with(job(), vec![JobOption::Event("b".into())]).unwrap().id;
     for event in ["a", "b"] {
         log.apply(Op::SendEvent(SendEvent { event: event.into() }));

@@ -18,9 +18,7 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
                 1 => JobOption::After { job: JobId(jobs.next_id.0 - 1), if_failed: IfFailed::Run },
                 _ => JobOption::Key(key),
             };
-            Op::SubmitWith(SubmitWith {
-                jobs: vec![(NewJob { queue, ..keyed(&below(500).to_string()) }, vec![option])],
-            })
+            Op::Submit(Submit::with_options(vec![(NewJob { queue, ..keyed(&below(500).to_string()) }, vec![option])]))
         }
         (3, _) => {
             let rate_per_key = (below(2) == 0).then_some(Rate { jobs: 1, period_ms: 1000 });
@@ -37,7 +35,7 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
             let log = (0..below(12)).map(|line| format!("{line} {text}")).collect();
             Op::Report(Report { lease, progress: Box::new(Progress { log, ..Progress::default() }) })
         }
-        (14, Some(lease)) => Op::Release(Release { leases: vec![lease] }),
+        (14, Some(lease)) => Op::Release(Release { leases: vec![lease], delay_ms: 0 }),
         (15, Some(Lease { job, token })) => Op::Ack(Acks { acks: vec![Ack { job, token, result: text.into() }] }),
         _ => Op::Claim(Claim { round_robin: below(2) == 0, ..claim_of(&[], &["h".into()]) }),
     }

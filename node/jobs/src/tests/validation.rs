@@ -34,9 +34,10 @@ fn operations_on_leases_have_limits() {
 fn a_decoded_command_equals_the_encoded_one() {
     let (job_id, token) = (JobId(7), LeaseToken(9));
     let ops = [
-        Op::Submit(Submit {
-            jobs: vec![NewJob { payload: Bytes::from_static(b"\x00in"), ..keyed("k") }, NewJob::default()],
-        }),
+        Op::Submit(Submit::of(vec![
+            NewJob { payload: Bytes::from_static(b"\x00in"), ..keyed("k") },
+            NewJob::default(),
+        ])),
         Op::Claim(Claim {
             worker: "w".into(),
             queues: vec!["q".into()],
@@ -58,8 +59,8 @@ fn a_decoded_command_equals_the_encoded_one() {
         }),
         Op::Cancel(Cancel { job: job_id }),
         Op::Tick,
-        Op::OpenSession,
-        Op::Retry(Retry { job: job_id }),
+        Op::OPEN_SESSION,
+        Op::Retry(Retry::of(job_id)),
         Op::PauseQueue(PauseQueue { queue: "mail".into(), paused: true }),
     ];
     for op in &ops {
@@ -68,7 +69,7 @@ fn a_decoded_command_equals_the_encoded_one() {
             assert_eq!(Command::decode(&command.encode()), Ok(command));
         }
     }
-    let calls = ops.map(|op| Call { op, session: Some(SessionCall { session: SessionId(300), seq: 7 }) }).to_vec();
+    let calls = ops.map(|op| Call::of(op).in_session(Some(SessionCall { session: SessionId(300), seq: 7 }))).to_vec();
     let together = Command { stamp_ms: 5, elapsed_ms: None, calls };
     assert_eq!(Command::decode(&together.encode()), Ok(together));
 }
@@ -80,7 +81,7 @@ fn the_log_format_has_not_changed() {
     assert_eq!(Command::of(300, cancel.clone(), None).encode().as_ref(), [1, 0xac, 2, 5, 7]);
     let session = Some(SessionCall { session: SessionId(4), seq: 3 });
     assert_eq!(Command::of(300, cancel.clone(), session).encode().as_ref(), [2, 0xac, 2, 5, 7, 4, 3]);
-    let calls = vec![Call { op: cancel.clone(), session }, Call { op: cancel, session: None }];
+    let calls = vec![Call::of(cancel.clone()).in_session(session), Call::of(cancel)];
     assert_eq!(
         Command { stamp_ms: 300, elapsed_ms: None, calls }.encode().as_ref(),
         [3, 0xac, 2, 2, 5, 7, 1, 4, 3, 5, 7, 0]
@@ -88,7 +89,7 @@ fn the_log_format_has_not_changed() {
     let ack = Ack { job: JobId(7), token: LeaseToken(9), result: Bytes::from_static(b"ok") };
     let ack = Command::of(1, Op::Ack(Acks { acks: vec![ack] }), None);
     assert_eq!(ack.encode().as_ref(), [1, 1, 3, 1, 7, 9, 2, b'o', b'k']);
-    let retry = Command::of(1, Op::Retry(Retry { job: JobId(7) }), None);
+    let retry = Command::of(1, Op::Retry(Retry::of(JobId(7))), None);
     assert_eq!(retry.encode().as_ref(), [1, 1, 8, 7]);
     let pause = Command::of(1, Op::PauseQueue(PauseQueue { queue: "q".into(), paused: true }), None);
     assert_eq!(pause.encode().as_ref(), [1, 1, 9, 1, b'q', 1]);
@@ -138,16 +139,16 @@ fn a_claim_never_follows_a_failure_in_the_same_entry() {
         non_retryable: false,
     };
     let fail = Op::Fail(Failures { failures: vec![failure] });
-    let submit = Op::Submit(Submit { jobs: vec![job()] });
+    let submit = Op::Submit(Submit::of(vec![job()]));
     let mut command = Command::of(1, submit.clone(), None);
     for op in [&claim, &claim, &fail, &submit] {
         assert!(command.takes(op), "{op:?}");
-        command.calls.push(Call { op: op.clone(), session: None });
+        command.calls.push(Call::of(op.clone()));
     }
     assert!(!command.takes(&claim), "after a fail");
-    let release = Op::Release(Release { leases: vec![] });
+    let release = Op::Release(Release { leases: vec![], delay_ms: 0 });
     assert!(!Command::of(1, release, None).takes(&claim), "after a release");
-    for alone in [Op::Tick, Op::OpenSession] {
+    for alone in [Op::Tick, Op::OPEN_SESSION] {
         assert!(!command.takes(&alone), "{alone:?} joins others");
         let command = Command::of(1, alone, None);
         assert!([&claim, &fail, &submit, &Op::Tick].iter().all(|op| !command.takes(op)), "others join {command:?}");

@@ -11,6 +11,11 @@ pub(super) struct Times {
     pub(super) crashes: u8,
     pub(super) damages: u8,
     pub(super) wipes: u8,
+    pub(super) compactions: u8,
+    pub(super) state_losses: u8,
+    /// A node drops its state when the core allows it, or at any time.
+    pub(super) allowed_drops: u8,
+    pub(super) free_drops: u8,
     /// Losses of the first message on a link.
     pub(super) losses: u8,
     /// Deliveries of any message on a link that leave all messages there, so that it arrives twice or before others.
@@ -67,6 +72,7 @@ pub(super) enum Reached {
     Transfer,
     Read,
     Refill,
+    Drop,
 }
 
 impl Bounds {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::{
     Body, Config, Damage, Entry, Envelope, HardState, Index, LogStart, Observation, Output, Raft, ReadError, ReadId,
-    Restart, Term, TransferOutcome, Write, WriteSeq,
+    Restart, SnapshotMeta, SnapshotTask, Term, TransferOutcome, Write, WriteSeq,
 };
 
 /// The state that survives a crash.
@@ -13,6 +13,18 @@ pub(super) struct Disk {
     pub(super) hard: HardState,
     pub(super) start: LogStart,
     pub(super) entries: Vec<Entry>,
+    pub(super) state: State,
+}
+
+/// The state machine as of the start of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum State {
+    #[default]
+    Whole,
+    /// By a fault of the disk.
+    Lost,
+    /// By a decision of the node.
+    Dropped,
 }
 
 impl Disk {
@@ -22,14 +34,16 @@ impl Disk {
 
     /// Whether the disk has this entry, or had it before it was compacted.
     pub(super) fn holds(&self, entry: &Entry) -> bool {
-        entry.index <= self.start.index || self.entries.iter().any(|e| (e.index, e.term) == (entry.index, entry.term))
+        (entry.index <= self.start.index && self.state == State::Whole)
+            || self.entries.iter().any(|e| (e.index, e.term) == (entry.index, entry.term))
     }
 
     fn write(&mut self, write: Write) {
-        let Write { seq: _, hard, start, from, entries } = write;
+        let Write { seq: _, hard, start, from, entries, archived: _ } = write;
         self.hard = hard;
         if let Some(start) = start {
             self.start = start;
+            self.state = State::Whole;
         }
         let after = self.start.index;
         self.entries.retain(|e| e.index > after && e.index < from);
@@ -101,8 +115,9 @@ pub(super) struct Host {
 impl Host {
     /// Starts a node on a disk. The state machine is empty, so every committed entry is applied again.
     pub(super) fn start(config: Config, disk: Disk) -> Host {
-        let Disk { hard, start, entries } = disk.clone();
-        let found = Restart { hard, applied: start.index, start, entries };
+        let Disk { hard, start, entries, state } = disk.clone();
+        let applied = if state == State::Whole { start.index } else { Index(0) };
+        let found = Restart { hard, applied, start, entries };
         Host { raft: Raft::new(config, found), disk, writes: VecDeque::new(), held: VecDeque::new() }
     }
 
@@ -119,13 +134,29 @@ impl Host {
         let mut effects = Effects::default();
         loop {
             let output = self.raft.take_output();
-            let Output { write, send_now, send_durable, after, committed, reads, transferred, snapshots, observations } =
-                output;
-            assert!(snapshots.is_empty(), "nothing is compacted in this model");
+            let Output {
+                write,
+                send_now,
+                send_durable,
+                after,
+                committed,
+                reads,
+                transferred,
+                snapshots,
+                observations,
+                send_archived,
+            } = output;
+            assert!(send_archived.is_empty(), "nothing is archived in this model");
+            let mut has_news = false;
+            for task in snapshots {
+                has_news |= self.perform(task);
+            }
             effects.committed.extend(committed);
             effects.reads.extend(reads);
             effects.transferred |= matches!(transferred, Some(TransferOutcome::Done { .. }));
-            effects.refilled |= observations.iter().any(|o| matches!(o.what, Observation::Refilled { .. }));
+            effects.refilled |= observations
+                .iter()
+                .any(|o| matches!(o.what, Observation::Refilled { .. } | Observation::SnapshotInstalled { .. }));
             effects.refused |= observations.iter().any(|o| matches!(o.what, Observation::MessageRefused { .. }));
             self.writes.extend(write);
             self.held.extend(send_durable.into_iter().map(|envelope| (after, envelope)));
@@ -136,6 +167,9 @@ impl Host {
             while let Some((_, envelope)) = self.held.pop_front_if(|(after, _)| *after < in_flight) {
                 self.send(envelope, &mut effects);
             }
+            if has_news {
+                continue;
+            }
             if slow_disk || self.writes.is_empty() {
                 break;
             }
@@ -143,6 +177,36 @@ impl Host {
         }
         self.forget_age();
         effects
+    }
+
+    /// A snapshot has no bytes, and waits for [`Host::receive_snapshot`]. Returns whether the core has more to do.
+    fn perform(&mut self, task: SnapshotTask) -> bool {
+        match task {
+            SnapshotTask::Take { at_least } if at_least > self.raft.commit() => {
+                self.raft.snapshot_failed();
+                return false;
+            }
+            SnapshotTask::Take { .. } => {
+                let start = self.raft.log().start_at(self.raft.commit()).expect("the log has it");
+                self.raft.snapshot_taken(SnapshotMeta { start, bytes: 0, checksum: 0 });
+            }
+            SnapshotTask::Install(meta) => self.raft.snapshot_installed(meta),
+            SnapshotTask::Begin(_) | SnapshotTask::Read { .. } | SnapshotTask::Store(_) => return false,
+        }
+        true
+    }
+
+    /// Returns false if none is offered.
+    pub(super) fn receive_snapshot(&mut self) -> bool {
+        let offered = self.raft.node.receiving.as_ref().map(|receiving| receiving.meta.id());
+        offered.map(|id| self.raft.chunk_stored(id, 0)).is_some()
+    }
+
+    /// The disk after a compaction up to the commit index, and the end of its state.
+    pub(super) fn disk_without_state(&self, state: State) -> Disk {
+        let start = self.raft.log().start_at(self.raft.commit()).expect("the log has it");
+        let entries = self.disk.entries.iter().filter(|entry| entry.index > start.index).cloned().collect();
+        Disk { hard: self.disk.hard, start, entries, state }
     }
 
     fn send(&self, envelope: Envelope, effects: &mut Effects) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     bounds::storage,
-    host::{Effects, Host},
+    host::{Effects, Host, State},
 };
 use crate::{Body, Entry, EntryKind, Envelope, Index, Log, Membership, NodeId, RoleKind, StorageId, Term};
 
@@ -130,7 +130,9 @@ impl History {
         let voters = self.voters();
         let is_safe = |entry: &Entry| {
             let on_disk = hosts.clone().filter(|h| voters.contains(&h.raft.id()) && h.disk.holds(entry)).count();
-            let is_broken = |h: &Host| h.disk.hard.damage.is_some() || h.raft.storage() != storage(h.raft.id());
+            let is_broken = |h: &Host| {
+                h.disk.hard.damage.is_some() || h.disk.state == State::Lost || h.raft.storage() != storage(h.raft.id())
+            };
             let broken = hosts.clone().filter(|h| voters.contains(&h.raft.id()) && is_broken(h));
             let damaged = broken.filter(|h| !h.disk.holds(entry)).count();
             on_disk > 0 && on_disk + damaged > voters.len() / 2

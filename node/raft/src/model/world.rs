@@ -13,7 +13,7 @@ use stateright::{Model, Property};
 
 use super::{
     bounds::{Bounds, Prelude, Reached, Times, storage},
-    host::{Disk, Host},
+    host::{Disk, Host, State},
     laws::{History, Law},
 };
 use crate::{Body, Envelope, Index, NodeId, RoleKind, StorageId};
@@ -85,6 +85,11 @@ pub(super) enum Action {
     Damage(NodeId, Index),
     /// The same, with an empty disk.
     Wipe(NodeId),
+    /// The same, with a compacted log and no state.
+    LoseState(NodeId),
+    DropState(NodeId),
+    Compact(NodeId),
+    ReceiveSnapshot(NodeId),
     BreakLink(NodeId, NodeId),
     Propose(NodeId),
     Change(NodeId),
@@ -318,6 +323,28 @@ impl Bounds {
                 next.times.wipes += 1;
                 next
             }
+            Action::LoseState(node) => {
+                let mut next =
+                    self.restart(world, *node, world.host(*node).disk_without_state(State::Lost), storage(*node))?;
+                next.times.state_losses += 1;
+                next
+            }
+            Action::DropState(node) => {
+                let mut next =
+                    self.restart(world, *node, world.host(*node).disk_without_state(State::Dropped), storage(*node))?;
+                next.times.allowed_drops += 1;
+                next.times.free_drops += 1;
+                next
+            }
+            Action::Compact(node) => {
+                let mut next = self.with(world, *node, |host, _| {
+                    host.raft.compact(host.raft.commit());
+                    true
+                })?;
+                next.times.compactions += 1;
+                next
+            }
+            Action::ReceiveSnapshot(node) => self.with(world, *node, |host, _| host.receive_snapshot())?,
             Action::BreakLink(node, peer) => {
                 let mut next = self.with(world, *node, |host, _| {
                     host.raft.link_lost(*peer);
@@ -401,7 +428,18 @@ impl Model for Bounds {
             if timeouts.contains(&node) {
                 actions.push(Action::TimeOut(node));
             }
+            if host.raft.node.receiving.is_some() {
+                actions.push(Action::ReceiveSnapshot(node));
+            }
             if self.may_crash.contains(&node) {
+                if times.state_losses < limit.state_losses {
+                    actions.push(Action::LoseState(node));
+                }
+                if times.free_drops < limit.free_drops
+                    || (times.allowed_drops < limit.allowed_drops && host.raft.may_drop_state())
+                {
+                    actions.push(Action::DropState(node));
+                }
                 if times.crashes < limit.crashes {
                     actions.push(Action::Crash(node));
                 }
@@ -416,6 +454,9 @@ impl Model for Bounds {
         for node in world.leaders() {
             if times.heartbeats < limit.heartbeats {
                 actions.push(Action::Heartbeat(node));
+            }
+            if times.compactions < limit.compactions {
+                actions.push(Action::Compact(node));
             }
             if times.proposals < limit.proposals {
                 actions.push(Action::Propose(node));
@@ -465,6 +506,7 @@ impl Model for Bounds {
             Reached::Promotion => Property::<Bounds>::sometimes("a learner votes", |_, w| w.history.has_promoted()),
             Reached::Transfer => Property::<Bounds>::sometimes("a transfer is done", |_, w| w.history.transferred),
             Reached::Read => Property::<Bounds>::sometimes("a read is confirmed", |_, w| w.history.read),
+            Reached::Drop => Property::<Bounds>::sometimes("a state is dropped", |_, w| w.times.allowed_drops > 0),
             Reached::Refill => Property::<Bounds>::sometimes("a disk is refilled", |_, w| w.history.refilled),
         }));
         properties

@@ -47,9 +47,12 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             })
         }
         Body::Appended { index, damaged } => append_reply(Outcome::MatchIndex(index.0), damaged),
-        Body::Rejected(Rejection { prev, hint: (hint, hint_term), damaged }) => {
+        Body::Rejected(Rejection { prev, hint: (hint, hint_term), damaged, wants_snapshot }) => {
             let (prev_index, hint_index, hint_term) = (prev.0, hint.0, hint_term.0);
-            append_reply(Outcome::Rejected(wire::AppendRejection { prev_index, hint_index, hint_term }), damaged)
+            let wanted = wants_snapshot.unwrap_or_default().0;
+            let rejection = wire::AppendRejection { prev_index, hint_index, hint_term, wants_snapshot: wanted };
+            // A leader of release 0.4.0 or earlier goes back to a snapshot only for a damaged follower.
+            append_reply(Outcome::Rejected(rejection), damaged || wanted > 0)
         }
         Body::Heartbeat { commit, read, state } => {
             let state = state.map(state_to_wire);
@@ -187,6 +190,7 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
                 prev: Index(no.prev_index),
                 hint: (Index(no.hint_index), Term(no.hint_term)),
                 damaged: r.damaged,
+                wants_snapshot: (no.wants_snapshot > 0).then_some(Index(no.wants_snapshot)),
             }),
         },
         raft_message::Body::HeartbeatRequest(r) => {
@@ -271,7 +275,7 @@ mod tests {
             Body::Append(Append { prev: last, entries, commit: Index(6) }),
             Body::Append(Append { prev: (Index(0), Term(0)), entries: vec![], commit: Index(0) }),
             Body::Appended { index: Index(9), damaged: true },
-            Body::Rejected(Rejection { prev: Index(9), hint: last, damaged: true }),
+            Body::Rejected(Rejection { prev: Index(9), hint: last, damaged: true, wants_snapshot: Some(Index(3)) }),
             Body::Heartbeat { commit: Index(5), read: ReadRound(4), state },
             Body::HeartbeatReply { read: ReadRound(4), damaged: true, state },
             Body::TimeoutNow,

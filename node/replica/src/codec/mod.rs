@@ -4,3 +4,4 @@ mod job_event;
 pub mod membership;
 pub mod message;
 pub mod observation;
+pub mod summary;

@@ -1,19 +1,10 @@
-//! Operations that carry their entry for the audit log, and what that entry says about their replies.
+//! What the audit log says about the reply to an operation.
 
-use raftdeck_access::audit::{Note, Outcome};
+use raftdeck_access::audit::Outcome;
 use raftdeck_jobs::{CancelOutcome, LimitsOutcome, PauseOutcome, RetryOutcome, RetryRefusal};
 use raftdeck_keys::{Done, Refusal};
-use serde::{Deserialize, Serialize};
 
-use super::{Op, Reply};
-
-/// It is admitted, applied and answered like the operation in it. A session knows it by that operation, so a call that is sent again
-/// from another address gets no second entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Audited {
-    pub note: Note,
-    pub op: Op,
-}
+use super::Reply;
 
 const NO_CHANGE: &str = "nothing changed";
 
@@ -81,22 +72,22 @@ fn deleted(done: &Done) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_access::audit::Trail;
+    use raftdeck_access::audit::{Note, Trail};
     use raftdeck_jobs::PauseQueue;
     use raftdeck_machine::{SessionCall, SessionId};
 
     use super::*;
-    use crate::group::{Command, Machine};
+    use crate::group::{Call, Command, Machine};
 
     #[test]
     fn a_call_that_is_sent_again_from_another_address_has_one_entry() {
         let mut machine = Machine::new();
-        machine.apply(1, &Command::of(1, raftdeck_jobs::Op::OpenSession, None));
+        machine.apply(1, &Command::of(1, raftdeck_jobs::Op::OPEN_SESSION, None));
         for (address, seq) in [(1, 1), (2, 1), (3, 2)] {
             let note = Note { trail: Trail::Routine, request: vec![address], records_refusal: true };
             let op = raftdeck_jobs::Op::PauseQueue(PauseQueue { queue: "q".into(), paused: true }).into();
             let call = Some(SessionCall { session: SessionId(1), seq });
-            let command = Command::of(1, Op::Audited(Box::new(Audited { note, op })), call);
+            let command = Command::of_call(1, Call { op, session: call, user: None, audit: Some(note.into()) });
             let applied = machine.apply(machine.applied() + 1, &Command::decode(&command.encode()).unwrap());
             assert!(matches!(applied.answers[0].reply, Reply::Jobs(raftdeck_jobs::Reply::QueuePaused(Ok(_)))));
         }

@@ -4,15 +4,15 @@
 //! lag do. So the newest entries are kept for them ([`Retention`]), and a follower that needs older ones gets
 //! the state database as a snapshot.
 //!
-//! A snapshot may be as large as the disk. So the log grows for a follower that answers and is merely behind, and for one that
-//! will continue from a snapshot.
+//! A snapshot may be as large as the disk. So compacted entries stay in `log.db`, as its [archive](raftdeck_raft::Archive), for a
+//! follower that answers and is merely behind, and for one that will continue from a snapshot.
 //!
 //! Invariants:
 //! - an entry is removed only when the state database has its result on disk;
-//! - what is kept for followers has a bound, whatever they do: see [`Retention::held_bytes_max`]. It never counts against the
+//! - what is kept for followers has a bound, whatever they do: see [`Retention::is_archive_full`]. It never counts against the
 //!   memory limit, so it refuses no client.
 
-use raftdeck_raft::{Entry, Index, LogStart, PeerView, Raft, Sending, SnapshotId, SnapshotMeta};
+use raftdeck_raft::{Archive, Entry, Index, PeerView, Raft};
 
 use super::{
     effects::{Answers, Refused},
@@ -24,8 +24,11 @@ use super::{
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
-/// For a follower that is behind, a log grows by at most this many times its `bytes`.
+/// For a follower that is behind, the archive has at most this many times the `bytes` of the log.
 const HELD_TIMES: usize = 6;
+
+/// The memory that an entry of the archive may take, in the core and in storage.
+const ARCHIVED_ENTRY_BYTES: u64 = 64;
 
 /// A follower that has been silent for longer is not waited for.
 const SILENT_TICKS: u64 = 100;
@@ -102,30 +105,35 @@ impl Retention {
         let unwritten = if bytes > 2 * self.bytes { log.range(self.persisted.next(), last) } else { &[] };
         self.unwritten_excess =
             unwritten.iter().map(Entry::weight_bytes).sum::<usize>().saturating_sub(2 * self.bytes) as u64;
-        if entries < 2 * self.entries && bytes < 2 * self.bytes {
-            return;
-        }
         let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
-        let mut by_bytes = log.first_within(kept_bytes);
-        let held_bytes = self.held_bytes_max(free_bytes);
-        let is_served = |follower: &PeerView| follower.matched >= start && is_heard(follower);
-        let needed = raft.followers().map(|(_, follower)| follower).filter(is_served).map(|follower| follower.matched);
-        if let Some(needed) = needed.min().filter(|needed| *needed < by_bytes) {
-            by_bytes = needed.max(log.first_within(kept_bytes + held_bytes));
+        self.trim_archive(raft, by_entries, free_bytes, most_bytes);
+        if entries < 2 * self.entries && bytes < 2 * self.bytes {
+            return;
         }
-        let step = log.first_within(bytes.saturating_sub(most_bytes));
-        let compactable =
-            if self.excess_bytes(raft) <= held_bytes as u64 { self.compactable(raft) } else { self.persisted };
-        raft.compact(by_entries.max(by_bytes).min(step).min(compactable));
+        let by_bytes = raft.log().first_within(kept_bytes);
+        let step = raft.log().first_within(bytes.saturating_sub(most_bytes));
+        raft.compact(by_entries.max(by_bytes).min(step).min(self.persisted));
     }
 
-    /// By how much the log may grow for followers. More than the size of their snapshot would not be worth sending. It leaves half
-    /// of the free memory, and most of the spare disk space, to clients.
-    fn held_bytes_max(&self, free_bytes: u64) -> usize {
-        let useful = ((HELD_TIMES * self.bytes) as u64).max(self.hold.snapshot_bytes);
-        useful.min(free_bytes / 2).min(self.hold.spare_disk_bytes / 4) as usize
+    /// Keeps what followers need. One that lacks `by_entries` counts only if it comes from a snapshot.
+    fn trim_archive(&self, raft: &mut Raft, by_entries: Index, free_bytes: u64, most_bytes: usize) {
+        let archive = raft.log().archive();
+        let served = raft.followers().filter(|(_, follower)| is_heard(follower) && !follower.needs_snapshot);
+        let behind = served.map(|(_, follower)| follower.matched).filter(|matched| *matched >= by_entries);
+        let needed = behind.chain(self.hold.after).filter(|index| *index >= archive.after()).min();
+        let wanted = if self.is_archive_full(archive, free_bytes) { None } else { needed };
+        let step = archive.end_of_oldest(most_bytes);
+        raft.archive_after(wanted.into_iter().chain(step).min().unwrap_or(Index(u64::MAX)));
+    }
+
+    /// A follower for which much more than its snapshot has arrived will not catch up. Half of the free memory, and half of the spare disk
+    /// space, are left to clients.
+    fn is_archive_full(&self, archive: &Archive, free_bytes: u64) -> bool {
+        let useful = ((HELD_TIMES * self.bytes) as u64).max(2 * self.hold.snapshot_bytes);
+        archive.bytes() as u64 > useful.min(self.hold.spare_disk_bytes)
+            || archive.count() as u64 * ARCHIVED_ENTRY_BYTES > free_bytes / 2
     }
 
     /// The bytes of the log that count against the memory limit.
@@ -138,26 +146,18 @@ impl Retention {
         raft.log().bytes().saturating_sub(self.bytes.saturating_mul(2)) as u64
     }
 
-    /// Compacts a log that a snapshot or a follower has held back. There may be no further write.
+    /// Continues to shorten the log and its archive. There may be no further write.
     pub(super) fn trim_excess(&mut self, raft: &mut Raft, free_bytes: u64) {
         self.shorten(raft, free_bytes, STEP_BYTES);
     }
 
-    /// The last entry that may be removed without giving up a follower that depends on a snapshot.
-    fn compactable(&self, raft: &Raft) -> Index {
-        let start = raft.log().start().index;
-        let is_waited_for = |p: &PeerView| p.sending == Sending::Snapshot && p.heard_ticks_ago.is_some();
-        let is_sent = raft.followers().any(|(_, p)| (p.next <= start && is_heard(&p)) || is_waited_for(&p));
-        let sent = raft.snapshot().map(|meta| meta.start.index).filter(|index| is_sent && *index >= start);
-        let bound =
-            sent.into_iter().chain(self.hold.after.filter(|index| *index >= start)).min().unwrap_or(Index(u64::MAX));
-        self.persisted.min(bound)
-    }
-
     /// Compacts the log as far as possible.
     pub(super) fn compact_now(&self, raft: &mut Raft, ticket: Ticket, answers: &mut Answers) {
-        let upto = self.compactable(raft);
+        let upto = self.persisted;
         if upto > raft.log().start().index {
+            if raft.log().archive().count() == 0 {
+                raft.archive_after(self.hold.after.unwrap_or(upto));
+            }
             raft.compact(upto);
             answers.push((ticket, Ok(raft.log().start().index)));
         } else {
@@ -175,14 +175,6 @@ impl Default for Retention {
     fn default() -> Retention {
         Retention::new(10_000, 64 << 20)
     }
-}
-
-/// A snapshot of the state database was made.
-pub(super) fn snapshot_taken(raft: &mut Raft, SnapshotId { index, checksum }: SnapshotId, bytes: u64) {
-    // The log may have reached its bound meanwhile.
-    let Some(term) = raft.log().term_at(index) else { return raft.snapshot_failed() };
-    let membership = raft.log().membership_at(index).clone();
-    raft.snapshot_taken(SnapshotMeta { start: LogStart { index, term, membership }, bytes, checksum });
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Whether the disks of the members have room for more data.
 //!
-//! A node whose disk is full ends. All nodes hold the same data, so their disks fill at about the same time, and the group
+//! A node whose disk is full stores no entries. All nodes hold the same data, so their disks fill at about the same time, and the group
 //! could lose its majority. Each node therefore says when it is low on disk space, with its messages. The leader refuses
 //! operations that add data unless a majority of the voters is up and has room: first those that bring new work, and later
-//! also those that begin it. So a single node that is low stops nothing: if it ends, the others continue.
+//! also those that begin it. So a single node that is low stops nothing: if it falls behind, the others continue.
 
 use std::collections::BTreeMap;
 

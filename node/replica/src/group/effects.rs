@@ -1,11 +1,11 @@
 //! What a replica wants done: writes, messages, and answers to requests.
 
-use raftdeck_machine::Service;
+use raftdeck_jobs::{JobEvent, Limit};
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observed, SnapshotTask, Term, Write};
 use raftdeck_shared::wire::{DiskSpace, StoredRecord};
 use thiserror::Error;
 
-use super::{input::Ticket, memory::MemoryUse};
+use super::{Reply, input::Ticket, memory::MemoryUse};
 
 /// The reply to a request that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum Refused {
     NoMemory(MemoryUse, Option<String>),
     /// A limit of the service is reached.
     #[error("{0}")]
-    Full(String),
+    Full(Full),
     #[error("another leader took over before this was committed")]
     Superseded,
     /// Another node will lead soon.
@@ -56,6 +56,20 @@ pub enum Refused {
     OlderRelease(NodeId),
 }
 
+/// What is full.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Full {
+    #[error(transparent)]
+    Jobs(Limit),
+    #[error("{0}")]
+    KeyStore(String),
+    #[error("{0}")]
+    CeleryQuota(String),
+    /// The disk space for the changes that wait while a backup is read.
+    #[error("{0}")]
+    BackupSpace(String),
+}
+
 /// Describes [`Refused::LowDisks`] with the names of the nodes.
 pub fn low_disks(disks: &[(NodeId, DiskSpace)], name: impl Fn(&NodeId) -> String) -> String {
     let disks: Vec<String> = disks.iter().map(|(node, space)| format!("{} ({space})", name(node))).collect();
@@ -70,7 +84,7 @@ pub(super) type Answers = Vec<(Ticket, Result<Index, Refused>)>;
 
 /// An event for observers of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event<E> {
+pub enum Event {
     /// In the consensus core.
     Core(Observed, Details),
     /// An applied operation changed something.
@@ -78,7 +92,7 @@ pub enum Event<E> {
         /// The term of this node when it applied the entry.
         term: Term,
         index: Index,
-        what: E,
+        what: JobEvent,
     },
     /// A record of the state database was found corrupt.
     Corrupt { term: Term, record: StoredRecord },
@@ -97,27 +111,22 @@ pub enum Details {
 }
 
 /// What the scheduler is to do.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[must_use]
-pub struct Effects<S: Service> {
+pub struct Effects {
     /// To be made durable, then reported as [`Input::Persisted`].
     pub write: Option<Write>,
     /// May leave now.
     pub send: Vec<Envelope>,
-    pub replies: Vec<(Ticket, Outcome<S::Reply>)>,
+    pub replies: Vec<(Ticket, Outcome<Reply>)>,
     /// To reads, transfers, changes and compactions.
     pub answers: Answers,
+    /// Appends whose entries, up to this one, are to be read from the disk first.
+    pub send_archived: Vec<(Envelope, Index)>,
     /// To be done with snapshots, in order.
     pub snapshots: Vec<SnapshotTask>,
     /// What happened, in order.
-    pub events: Vec<Event<S::Event>>,
+    pub events: Vec<Event>,
     /// This replica has another state than a majority as of this entry: it must start over.
     pub diverged: Option<Index>,
-}
-
-impl<S: Service> Default for Effects<S> {
-    fn default() -> Self {
-        let (send, replies, answers, snapshots, events) = Default::default();
-        Effects { write: None, send, replies, answers, snapshots, events, diverged: None }
-    }
 }

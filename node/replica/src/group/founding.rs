@@ -1,52 +1,13 @@
-//! Decides which node may found a group, and records the origin of a log.
+//! Decides which node may found a group.
 //!
 //! Group 1 is founded by the first members of the cluster file, if all of them are empty (`raftdeck_raft`, `election`). It then
 //! records their data directories, and only these found the other groups. Such a directory knows whether it ever had entries
 //! of a group; a new one cannot know what its predecessor had.
 
-use raftdeck_machine::{LogFormat, Service};
-use raftdeck_placement::{Lineage, Op, Placement, Table};
-use raftdeck_raft::{Body, Envelope, GroupId, Index, Learner, Membership, NodeId, Origin, Raft, StorageId};
+use raftdeck_placement::{Lineage, Placement, Table};
+use raftdeck_raft::{Body, Envelope, GroupId, Index, Learner, Membership, NodeId, Raft, StorageId};
 
-use super::{Replica, State};
-
-/// A service that records what only a leader knows: the origin and the format of its log, and how long there was no leader.
-pub trait Founded: Service {
-    fn origin(&self) -> Origin {
-        Origin::default()
-    }
-
-    fn record_origin(_origin: Origin) -> Option<Self::Op> {
-        None
-    }
-
-    fn record_format(_format: LogFormat) -> Option<Self::Op> {
-        None
-    }
-
-    fn record_outage(&self, _ms: u64) -> Option<Self::Op> {
-        None
-    }
-}
-
-impl Founded for State {
-    fn origin(&self) -> Origin {
-        self.placement.origin()
-    }
-
-    fn record_origin(origin: Origin) -> Option<Self::Op> {
-        Some(Op::Found(origin).into())
-    }
-
-    fn record_format(format: LogFormat) -> Option<Self::Op> {
-        Some(super::Op::Upgrade(format))
-    }
-
-    fn record_outage(&self, ms: u64) -> Option<Self::Op> {
-        (self.keys.lease_count() > 0)
-            .then(|| raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node).into())
-    }
-}
+use super::Replica;
 
 /// A node of a cluster with several groups, as it starts.
 #[derive(Clone, Copy, Debug)]

@@ -1,9 +1,10 @@
 //! What arrives at a replica.
 
 use bytes::Bytes;
-use raftdeck_machine::{Machine, Service, SessionCall};
 use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
 use raftdeck_shared::wire::DiskSpace;
+
+use super::{Call, Machine};
 
 /// Identifies a request until it is answered. Later requests have greater tickets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,7 +17,7 @@ impl Ticket {
 
 /// An event that a replica handles, or a request.
 #[derive(Clone, Debug)]
-pub enum Input<S: Service> {
+pub enum Input {
     /// A tick of the clock.
     Tick,
     /// The wall clock of this node, or of a peer that sent a message, showed this unix time in milliseconds.
@@ -26,9 +27,9 @@ pub enum Input<S: Service> {
     /// A message of a peer.
     Message(Envelope),
     /// An operation for the log; as a call of a session it runs once.
-    Request(Ticket, S::Op, Option<SessionCall>),
+    Request(Ticket, Call),
     /// As a request, but a long poll that gets nothing waits for this many ticks.
-    Wait(Ticket, S::Op, Option<SessionCall>, u64),
+    Wait(Ticket, Call, u64),
     /// This write of the log, and all before it, is durable.
     Persisted(WriteSeq),
     /// Messages on their way to this peer are lost.
@@ -47,8 +48,12 @@ pub enum Input<S: Service> {
     StatePersisted(Index),
     /// Compact the log as far as possible.
     Compact(Ticket),
-    /// A snapshot of this size can be sent.
-    SnapshotTaken(SnapshotId, u64),
+    /// The compacted entries up to here cannot be read any more.
+    ArchiveLost(Index),
+    /// This follower has no room for the entries that it lacks.
+    PreferSnapshot,
+    /// A snapshot can be sent.
+    SnapshotTaken(SnapshotMeta),
     /// A snapshot that was made here can no longer be sent.
     SnapshotLost(SnapshotId),
     /// A chunk was read, for a follower.
@@ -56,7 +61,7 @@ pub enum Input<S: Service> {
     /// This many bytes of a snapshot are stored.
     ChunkStored(SnapshotId, u64),
     /// A snapshot is in place; this machine was restored from it.
-    SnapshotInstalled(SnapshotMeta, Box<Machine<S>>),
+    SnapshotInstalled(SnapshotMeta, Box<Machine>),
     /// A snapshot that was received is damaged.
     SnapshotRefused(SnapshotId),
 }

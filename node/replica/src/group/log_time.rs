@@ -146,7 +146,7 @@ impl LogTime {
 
     /// Gives each of the commands that a leader is about to append the time that has passed since the one before, if their
     /// stamps may differ by more. Without its term, the first one always gets it.
-    pub(super) fn add_elapsed<'a, O: 'a>(
+    pub(super) fn add_elapsed<'a, O: raftdeck_machine::Operation>(
         &self,
         commands: impl Iterator<Item = &'a mut Command<O>>,
         term: Option<Term>,

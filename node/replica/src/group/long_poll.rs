@@ -1,6 +1,6 @@
 //! Long polls: requests that wait at the leader until there is something for them.
 //!
-//! The service says which operations may wait, and which of the waiting ones are worth proposing. So an event wakes as
+//! Only claims wait. The jobs say which of them are worth proposing. So an event wakes as
 //! many of them as it serves; if each were sent again by itself, every event would wake every idle client.
 //!
 //! Laws:
@@ -11,10 +11,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_machine::{Call, Service, SessionCall, Waitlist as _};
+use raftdeck_jobs::{Claim, WaitingClaims};
+use raftdeck_machine::SessionCall;
 use raftdeck_raft::{Index, Raft, RoleKind};
 
 use super::{
+    Call, Op, Reply, State,
     effects::{Applied, Outcome, Refused},
     input::Ticket,
 };
@@ -26,53 +28,48 @@ const AT_ONCE_MAX: usize = 2048;
 const SWEPT_MAX: usize = 16;
 
 #[derive(Clone, Debug)]
-struct LongPoll<O> {
-    call: Call<O>,
+struct LongPoll {
+    call: Call,
     until_tick: u64,
 }
 
 /// The long polls of a replica.
-#[derive(Clone, Debug)]
-pub(super) struct LongPolls<S: Service> {
+#[derive(Clone, Debug, Default)]
+pub(super) struct LongPolls {
     /// In the order of their arrival, which is that of their tickets.
-    waiting: BTreeMap<Ticket, LongPoll<S::Op>>,
+    waiting: BTreeMap<Ticket, LongPoll>,
     by_end: BTreeSet<(u64, Ticket)>,
     by_call: BTreeMap<SessionCall, Ticket>,
-    by_wish: S::Waiting,
+    by_wish: WaitingClaims,
     /// There was nothing for those that wait, and nothing has changed since.
     are_settled: bool,
     /// The next tick looks for gone clients from this ticket on.
     swept_to: u64,
     /// In the log, not applied yet. Those that get nothing go back to `waiting`.
-    proposed: BTreeMap<Ticket, LongPoll<S::Op>>,
+    proposed: BTreeMap<Ticket, LongPoll>,
     /// The calls of all long polls that are proposed and not applied, by their entries. Also of those that may not
     /// wait.
-    in_flight: BTreeMap<Index, Vec<Call<S::Op>>>,
+    in_flight: BTreeMap<Index, Vec<Call>>,
 }
 
-impl<S: Service> Default for LongPolls<S> {
-    fn default() -> Self {
-        let (waiting, by_end, by_call, by_wish, proposed, in_flight) = Default::default();
-        Self { waiting, by_end, by_call, by_wish, are_settled: false, swept_to: 0, proposed, in_flight }
-    }
-}
-
-impl<S: Service> LongPolls<S> {
+impl LongPolls {
     pub(super) fn count(&self) -> usize {
         self.waiting.len()
     }
 
-    pub(super) fn wait(&mut self, ticket: Ticket, call: Call<S::Op>, until_tick: u64) {
+    pub(super) fn wait(&mut self, ticket: Ticket, call: Call, until_tick: u64) {
         if let Some(session) = call.session {
             self.by_call.insert(session, ticket);
         }
         self.by_end.insert((until_tick, ticket));
-        self.by_wish.insert(ticket.0, &call.op, call.session.is_some());
+        if let Op::Jobs(op) = &call.op {
+            self.by_wish.insert(ticket.0, op, call.session.is_some());
+        }
         self.waiting.insert(ticket, LongPoll { call, until_tick });
         self.are_settled = false;
     }
 
-    fn take(&mut self, ticket: Ticket) -> Option<LongPoll<S::Op>> {
+    fn take(&mut self, ticket: Ticket) -> Option<LongPoll> {
         let poll = self.waiting.remove(&ticket)?;
         if let Some(session) = poll.call.session.filter(|session| self.by_call.get(session) == Some(&ticket)) {
             self.by_call.remove(&session);
@@ -82,7 +79,7 @@ impl<S: Service> LongPolls<S> {
         Some(poll)
     }
 
-    pub(super) fn proposed(&mut self, ticket: Ticket, call: Call<S::Op>, until_tick: u64) {
+    pub(super) fn proposed(&mut self, ticket: Ticket, call: Call, until_tick: u64) {
         self.proposed.insert(ticket, LongPoll { call, until_tick });
     }
 
@@ -113,12 +110,12 @@ impl<S: Service> LongPolls<S> {
     }
 
     /// The calls that are proposed and not applied.
-    pub(super) fn in_flight(&self) -> impl Iterator<Item = &Call<S::Op>> + Clone {
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &Call> + Clone {
         self.in_flight.values().flatten()
     }
 
     /// Records that these calls are in the entry at `index`.
-    pub(super) fn entered(&mut self, index: Index, calls: Vec<Call<S::Op>>) {
+    pub(super) fn entered(&mut self, index: Index, calls: Vec<Call>) {
         self.in_flight.insert(index, calls);
     }
 
@@ -134,25 +131,30 @@ impl<S: Service> LongPolls<S> {
     }
 
     /// Whether there may be something for a long poll that waits.
-    pub(super) fn can_wake(&self, service: &S) -> bool {
-        !self.waiting.is_empty() && !self.are_settled && service.has_more(self.in_flight().map(|poll| &poll.op))
+    pub(super) fn can_wake(&self, service: &State) -> bool {
+        !self.waiting.is_empty()
+            && !self.are_settled
+            && service.jobs.has_more(self.in_flight().filter_map(|poll| poll.op.as_claim()))
     }
 
     /// Takes out the long polls that are worth proposing now, behind the operations `ahead`.
     pub(super) fn wake<'a>(
         &mut self,
-        service: &S,
-        ahead: &(impl Iterator<Item = &'a S::Op> + Clone),
+        service: &State,
+        ahead: &(impl Iterator<Item = &'a Op> + Clone),
         is_gone: &mut impl FnMut(Ticket) -> bool,
-    ) -> Vec<(Ticket, Call<S::Op>)> {
+    ) -> Vec<(Ticket, Call)> {
         let mut looked_at = 0;
         while !self.waiting.is_empty()
             && looked_at < AT_ONCE_MAX
             && (!self.are_settled || ahead.clone().next().is_some())
         {
-            #[allow(clippy::map_identity, reason = "it shortens the lifetime of the items")]
-            let ahead = ahead.clone().map(|op| op);
-            let chosen = service.choose_waiting(&self.by_wish, ahead, self.in_flight().map(|poll| &poll.op));
+            let ahead = ahead.clone().filter_map(|op| op.as_jobs());
+            let chosen = service.jobs.choose_waiting(
+                &self.by_wish,
+                ahead,
+                self.in_flight().filter_map(|poll| poll.op.as_claim()),
+            );
             self.are_settled = chosen.is_empty();
             let tickets = chosen.iter().map(|(number, _)| Ticket(*number));
             let gone = tickets.filter(|ticket| is_gone(*ticket)).filter_map(|ticket| self.take(ticket)).count();
@@ -164,17 +166,17 @@ impl<S: Service> LongPolls<S> {
         Vec::new()
     }
 
-    fn propose(&mut self, ticket: Ticket, op: S::Op) -> Option<(Ticket, Call<S::Op>)> {
+    fn propose(&mut self, ticket: Ticket, claim: Claim) -> Option<(Ticket, Call)> {
         let poll = self.take(ticket)?;
-        let call = Call { op, session: poll.call.session };
+        let call = Call::of(raftdeck_jobs::Op::Claim(claim)).in_session(poll.call.session);
         self.proposed.insert(ticket, poll);
         Some((ticket, call))
     }
 
     /// Whether a request that was applied is a long poll that got nothing, and continues to wait.
-    pub(super) fn waits_on(&mut self, ticket: Ticket, reply: &S::Reply, now_tick: u64) -> bool {
+    pub(super) fn waits_on(&mut self, ticket: Ticket, reply: &Reply, now_tick: u64) -> bool {
         let Some(poll) = self.proposed.remove(&ticket) else { return false };
-        let waits = poll.until_tick > now_tick && S::nothing(&poll.call.op).as_ref() == Some(reply);
+        let waits = poll.until_tick > now_tick && *reply == Reply::NO_JOBS;
         if waits {
             self.wait(ticket, poll.call, poll.until_tick);
         }
@@ -187,7 +189,7 @@ impl<S: Service> LongPolls<S> {
         raft: &Raft,
         index: Index,
         now_tick: u64,
-        replies: &mut Vec<(Ticket, Outcome<S::Reply>)>,
+        replies: &mut Vec<(Ticket, Outcome<Reply>)>,
     ) {
         let refusal = match raft.role() {
             RoleKind::Leader if raft.in_touch() => None,
@@ -198,8 +200,8 @@ impl<S: Service> LongPolls<S> {
         };
         let ended = self.by_end.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
         for ticket in BTreeSet::from_iter(ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket)) {
-            let Some(reply) = self.take(ticket).and_then(|poll| S::nothing(&poll.call.op)) else { continue };
-            replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply }), Err)));
+            self.take(ticket);
+            replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply: Reply::NO_JOBS }), Err)));
         }
     }
 }

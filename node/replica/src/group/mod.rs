@@ -1,7 +1,6 @@
 //! The replica of one Raft group, and what it does for clients, operators and its own log.
 //!
-//! Start at `replica`: inputs in, effects out. It works for any [`Service`](raftdeck_machine::Service); `state` is the one that
-//! nodes run, with jobs, keys, users and placement.
+//! Start at `replica`: inputs in, effects out. `state` is the service behind its log, with jobs, keys, users and placement.
 
 pub mod audited;
 mod compaction;
@@ -12,12 +11,14 @@ mod formats;
 pub mod founding;
 mod guard;
 mod input;
+mod log_codec;
 mod log_time;
 mod long_poll;
 mod membership;
 mod memory;
 mod outage;
 pub mod placement;
+pub mod progress;
 mod reads;
 pub mod recovery;
 mod replica;
@@ -32,20 +33,19 @@ pub type Command = raftdeck_machine::Command<Op>;
 /// What must be written to the state database.
 pub type Changes = raftdeck_machine::Changes<State>;
 
-pub type Replica = replica::Replica<State>;
-pub type Input = input::Input<State>;
-pub type Effects = effects::Effects<State>;
+/// A request in the log.
+pub type Call = raftdeck_machine::Call<Op>;
 /// The reply to an operation, by default to one on jobs.
 pub type Applied<R = raftdeck_jobs::Reply> = effects::Applied<R>;
 pub type Outcome<R = raftdeck_jobs::Reply> = effects::Outcome<R>;
-pub type Event = effects::Event<raftdeck_jobs::JobEvent>;
 
 pub use self::{
     compaction::{LogHold, Retention},
-    effects::{Details, Refused, low_disks},
+    effects::{Details, Effects, Event, Full, Refused, low_disks},
     guard::Guard,
-    input::{Change, Ticket},
+    input::{Change, Input, Ticket},
     memory::MemoryUse,
+    replica::{Prospect, Replica},
     state::{Op, Reply, State},
 };
 pub(crate) use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

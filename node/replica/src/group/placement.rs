@@ -6,7 +6,7 @@
 use raftdeck_placement::{Epoch, Group, Move, Op, Step, Steward, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership};
 
-use super::{Change, Command, Input, Replica, Ticket};
+use super::{Call, Change, Command, Input, Replica, Ticket};
 
 /// Returns the input that brings a group closer to the table. The replica must handle it before any other.
 pub fn next_input(
@@ -18,7 +18,7 @@ pub fn next_input(
 ) -> Option<Input> {
     let (own, row) = (&replica.machine().service().placement, table.groups().get(&replica.group())?);
     Some(match steward.step(replica.raft(), own, row, now_ms)? {
-        Step::Follow(row) => Input::Request(ticket, Op::Follow(row).into(), None),
+        Step::Follow(row) => Input::Request(ticket, Call::of(Op::Follow(row))),
         Step::Change(membership) => Input::Change(ticket, Change::To(Box::new(membership))),
         Step::Transfer(node) => Input::Transfer(ticket, node),
     })

@@ -59,6 +59,7 @@ impl Order {
                 refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
             }
             Source::Empty if group == GroupId::FIRST => refuse("cannot begin empty: restore a backup"),
+            Source::Replica if raft.lacks_state() => refuse("has lost its state on this node"),
             Source::Replica if raft.log().last().0 == Index(0) => refuse("has no entries on this node"),
             Source::Replica | Source::SetAside | Source::Empty => Ok(()),
         }
@@ -145,7 +146,8 @@ pub(crate) fn forget_config(machine: &mut Machine) {
 }
 
 fn config_reset(machine: &Machine) -> Option<Op> {
-    let has_config = *machine.service().placement.config() != StoredConfig::default();
+    let placement = &machine.service().placement;
+    let has_config = *placement.config() != StoredConfig::default() || placement.agreed().version > 0;
     has_config.then_some(Op::Configure(ConfigChange::ForgetAll))
 }
 
@@ -161,6 +163,6 @@ fn generation(index: u64) -> u32 {
 
 /// Applies operations that cannot fail, as one entry.
 fn apply(machine: &mut Machine, ops: Vec<Op>) {
-    let calls = ops.into_iter().map(|op| Call { op: op.into(), session: None }).collect();
+    let calls = ops.into_iter().map(Call::of).collect();
     let _ = machine.apply(machine.applied() + 1, &Command { stamp_ms: 0, elapsed_ms: None, calls });
 }

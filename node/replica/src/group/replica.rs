@@ -4,8 +4,7 @@
 //! write, send and answer. The [scheduler](crate::scheduler) owns it; nothing else
 //! touches core or machine, and there are no locks.
 //!
-//! It knows no rule of the service behind the log: what an operation does, and what the leader may answer without the
-//! log, is decided by the [`Service`].
+//! `admission` decides which requests enter the log, and `proposals` makes entries of them.
 //!
 //! Laws:
 //! - a message that vouches for the disk leaves only when the write it depends on is durable;
@@ -16,31 +15,35 @@
 //!   entry is applied only when it is on this disk: otherwise a node that never catches up would never write its state;
 //! - a write of the state database has a bound: when the changes in memory have reached it, the next entry waits for that write.
 
+mod admission;
 mod proposals;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{Answer, Call, Changes, Command, Feature, LogFormat, Machine, Operation as _, Service};
+use raftdeck_machine::{Answer, Feature, LogFormat, Operation as _, Service};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
     Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
 };
 
+pub use self::admission::Prospect;
 pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
 use super::{
-    compaction::{LogHold, Retention, snapshot_taken},
+    Call, Changes, Command, Guard, Machine, Op, Reply,
+    compaction::{LogHold, Retention},
     comparison::Comparison,
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Refused},
     formats::Formats,
-    founding::{self, Founded},
+    founding,
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
     membership,
     memory::{MemoryLimits, MemoryUse, OVERHEAD_SHARE},
     outage::Outage,
+    progress::Progress,
     reads::Reads,
 };
 
@@ -60,10 +63,10 @@ struct Callers {
 
 /// The consensus core and the state machine of one group. See the head of this file.
 #[derive(Clone, Debug)]
-pub struct Replica<S: Service> {
+pub struct Replica {
     group: GroupId,
     raft: Raft,
-    machine: Machine<S>,
+    machine: Machine,
     /// Requests that wait for their entry to be applied. There may be several at one index, from different terms: a
     /// leader may lose leadership and the end of its log, and be elected again.
     waiting: BTreeMap<(Index, Term), Callers>,
@@ -76,7 +79,7 @@ pub struct Replica<S: Service> {
     /// False after the state database has failed a write or a load.
     is_state_usable: bool,
     /// The state that a snapshot or another replica has replaced.
-    replaced: Option<Box<Machine<S>>>,
+    replaced: Option<Box<Machine>>,
     held: VecDeque<Held>,
     durable: WriteSeq,
     log_time: LogTime,
@@ -96,20 +99,24 @@ pub struct Replica<S: Service> {
     /// Up to this tick, a loss of leadership is the end of a transfer.
     handing_over_until_tick: u64,
     outage: Outage,
+    progress: Progress,
     reads: Reads,
     changes: membership::Changes,
-    long_polls: LongPolls<S>,
+    long_polls: LongPolls,
     retention: Retention,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
     formats: Formats,
     memory_limits: MemoryLimits,
+    guard: Guard,
+    /// See [`Replica::set_agreement`].
+    agreement: Option<Op>,
 }
 
-impl<S: Founded> Replica<S> {
+impl Replica {
     /// A replica with the state found on its disk. `machine` has applied the log up to `found.applied`.
     #[must_use]
-    pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine<S>, retention: Retention) -> Self {
+    pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine, retention: Retention) -> Self {
         assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
         let election_ticks = u64::from(config.election_ticks_max);
         let unknown_after_ticks = 4 * election_ticks;
@@ -117,7 +124,7 @@ impl<S: Founded> Replica<S> {
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
         let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
         let mut raft = Raft::new(config, found);
-        raft.set_origin(machine.service().origin());
+        raft.set_origin(machine.service().placement.origin());
         Replica {
             group,
             raft,
@@ -140,6 +147,7 @@ impl<S: Founded> Replica<S> {
             led_in: None,
             handing_over_until_tick: 0,
             outage: Outage::default(),
+            progress: Progress::new(election_ticks),
             reads: Reads::default(),
             changes: membership::Changes::default(),
             long_polls: LongPolls::default(),
@@ -148,6 +156,8 @@ impl<S: Founded> Replica<S> {
             disk_spaces,
             formats: Formats::default(),
             memory_limits: MemoryLimits::default(),
+            guard: Guard::default(),
+            agreement: None,
         }
     }
 
@@ -163,6 +173,11 @@ impl<S: Founded> Replica<S> {
     #[must_use]
     pub fn is_known_to(&self, peer: NodeId, feature: Feature) -> bool {
         self.formats.is_read_by(peer, feature.since())
+    }
+
+    #[must_use]
+    pub fn progress(&self) -> &Progress {
+        &self.progress
     }
 
     /// Says what the log keeps for followers from now on.
@@ -199,31 +214,6 @@ impl<S: Founded> Replica<S> {
         limit.saturating_sub(self.machine.service().memory_bytes() + self.overhead_bytes(limit))
     }
 
-    /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
-    #[must_use]
-    pub fn lacks_memory(&self, op: &S::Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
-        let (limit, node) = self.memory_limits.smallest(&self.raft);
-        let overhead = self.overhead_bytes(limit);
-        let state = overhead + self.machine.service().memory_before(op, limit - overhead)?;
-        let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
-        let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
-        let log = self.retention.counted_bytes(&self.raft) + coming as u64 + proposed();
-        (state + log >= limit).then(|| MemoryUse {
-            bytes: self.machine.service().memory_bytes() + overhead + log,
-            limit,
-            node,
-        })
-    }
-
-    /// A voter that is low on disk space, if this leader refuses new work because no majority has room.
-    #[must_use]
-    pub fn lacks_disk_space(&self) -> Option<NodeId> {
-        match self.disk_spaces.refusal(&self.raft, 100)? {
-            super::Refused::LowDisks(disks) => disks.first().map(|(node, _)| *node),
-            _ => None,
-        }
-    }
-
     /// A member that is known not to read entries of this format.
     #[must_use]
     pub fn older_member(&self, format: LogFormat) -> Option<NodeId> {
@@ -233,7 +223,7 @@ impl<S: Founded> Replica<S> {
     /// Handles inputs and returns what to do for all of them together.
     ///
     /// `now_ms` are the milliseconds since the replica was made, by a monotonic clock.
-    pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input<S>>) -> Effects<S> {
+    pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input>) -> Effects {
         self.handle_for(now_ms, inputs, |_| false)
     }
 
@@ -241,9 +231,9 @@ impl<S: Founded> Replica<S> {
     pub fn handle_for(
         &mut self,
         now_ms: u64,
-        inputs: impl IntoIterator<Item = Input<S>>,
+        inputs: impl IntoIterator<Item = Input>,
         mut is_gone: impl FnMut(Ticket) -> bool,
-    ) -> Effects<S> {
+    ) -> Effects {
         let mut effects = Effects::default();
         let mut proposals = Vec::new();
         let log_ms = self.machine.now_ms();
@@ -255,8 +245,9 @@ impl<S: Founded> Replica<S> {
                     self.ticks += 1;
                     self.compare_clocks(now_ms);
                     self.raft.tick();
+                    self.progress.tick(&self.raft, now_ms);
                     // Adding up the memory of all tables would be most of the cost of a tick.
-                    if self.retention.excess_bytes(&self.raft) > 0 {
+                    if self.retention.excess_bytes(&self.raft) > 0 || self.raft.log().archive().count() > 0 {
                         let free_bytes = self.free_bytes();
                         self.retention.trim_excess(&mut self.raft, free_bytes);
                     }
@@ -268,8 +259,9 @@ impl<S: Founded> Replica<S> {
                     self.long_polls.sweep(&mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
                     if self.time_matters(now_ms, &proposals) {
-                        self.join(&mut proposals, now_ms, None, S::Op::TICK, None);
+                        self.join(&mut proposals, now_ms, None, Call::of(Op::TICK));
                     }
+                    self.propose_if_idle(&mut proposals, now_ms);
                 }
                 Input::Message(envelope) => self.receive(envelope, now_ms, &mut effects),
                 Input::Persisted(seq) => {
@@ -300,7 +292,9 @@ impl<S: Founded> Replica<S> {
                 Input::Compact(ticket) => {
                     self.retention.compact_now(&mut self.raft, ticket, &mut effects.answers);
                 }
-                Input::SnapshotTaken(id, bytes) => snapshot_taken(&mut self.raft, id, bytes),
+                Input::ArchiveLost(last) => self.raft.archive_after(last),
+                Input::PreferSnapshot => self.raft.prefer_snapshot(),
+                Input::SnapshotTaken(meta) => self.raft.snapshot_taken(meta),
                 Input::SnapshotLost(id) => self.raft.snapshot_lost(id),
                 Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
                 Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
@@ -309,37 +303,26 @@ impl<S: Founded> Replica<S> {
                     self.snapshot_installed(meta, *machine, &mut effects);
                 }
                 Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
-                Input::Request(ticket, op, call) => match self.answer_without_log(&op, call, &proposals) {
-                    Some(reply) => effects.replies.push((ticket, reply)),
-                    None => self.join(&mut proposals, now_ms, Some(ticket), op, call),
-                },
-                Input::Wait(ticket, op, call, ticks) => {
+                Input::Request(ticket, call) => self.request(ticket, call, 0, &mut proposals, now_ms, &mut effects),
+                Input::Wait(ticket, call, ticks) => {
                     // A long poll that is sent again takes the place of the first.
-                    if let Some(first) = call.and_then(|call| self.long_polls.remove(call)) {
-                        effects.replies.push((first, Err(Refused::Unknown)));
-                    }
-                    // A client that stops repeats its call with the shortest wait.
-                    if let Some(call) = call.filter(|_| ticks <= 1) {
-                        self.long_polls.end_proposed(call);
-                    }
-                    let until_tick = self.ticks + ticks;
-                    match self.answer_without_log(&op, call, &proposals) {
-                        Some(Ok(_)) if ticks > 0 => {
-                            self.long_polls.wait(ticket, Call { op, session: call }, until_tick);
-                        }
-                        Some(reply) => effects.replies.push((ticket, reply)),
-                        None => {
-                            self.long_polls.proposed(ticket, Call { op: op.clone(), session: call }, until_tick);
-                            self.join(&mut proposals, now_ms, Some(ticket), op, call);
+                    if let Some(session) = call.session {
+                        effects
+                            .replies
+                            .extend(self.long_polls.remove(session).map(|first| (first, Err(Refused::Unknown))));
+                        // A client that stops repeats its call with the shortest wait.
+                        if ticks <= 1 {
+                            self.long_polls.end_proposed(session);
                         }
                     }
+                    self.request(ticket, call, ticks, &mut proposals, now_ms, &mut effects);
                 }
             }
         }
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
         let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
-        for (ticket, Call { op, session }) in woken {
-            self.join(&mut proposals, now_ms, Some(ticket), op, session);
+        for (ticket, call) in woken {
+            self.join(&mut proposals, now_ms, Some(ticket), call);
         }
         self.propose(proposals, now_ms, &mut effects);
         self.execute(&mut effects);
@@ -353,14 +336,14 @@ impl<S: Founded> Replica<S> {
     #[must_use]
     pub fn can_read(entry: &Entry) -> bool {
         match &entry.kind {
-            EntryKind::Command(bytes) => Command::<S::Op>::decode(bytes).is_ok(),
+            EntryKind::Command(bytes) => Command::decode(bytes).is_ok(),
             EntryKind::Noop | EntryKind::Membership(_) => true,
         }
     }
 
     /// Passes a message to the core, unless it brings an entry that this program cannot read: once it is committed, the
     /// node could not go on.
-    fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects<S>) {
+    fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects) {
         let entries = if let Body::Append(append) = &envelope.body { &append.entries[..] } else { &[] };
         if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
             self.log_time.received(now_ms);
@@ -398,7 +381,7 @@ impl<S: Founded> Replica<S> {
     }
 
     /// Refuses requests.
-    fn refuse(&mut self, tickets: impl IntoIterator<Item = Option<Ticket>>, why: &Refused, effects: &mut Effects<S>) {
+    fn refuse(&mut self, tickets: impl IntoIterator<Item = Option<Ticket>>, why: &Refused, effects: &mut Effects) {
         for ticket in tickets.into_iter().flatten() {
             self.long_polls.ended(ticket);
             effects.replies.push((ticket, Err(why.clone())));
@@ -406,10 +389,11 @@ impl<S: Founded> Replica<S> {
     }
 
     /// Takes the core's output: applies committed entries, and releases the messages whose write is on disk.
-    fn execute(&mut self, effects: &mut Effects<S>) {
+    fn execute(&mut self, effects: &mut Effects) {
         let output = self.raft.take_output();
         effects.write = output.write;
         effects.send = output.send_now;
+        effects.send_archived = output.send_archived;
         effects.snapshots = output.snapshots;
         let is_cut_off = output.observations.iter().any(|observed| {
             matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })
@@ -449,7 +433,7 @@ impl<S: Founded> Replica<S> {
             }
         }
         if !self.raft.origin().is_recorded() {
-            self.raft.set_origin(self.machine.service().origin());
+            self.raft.set_origin(self.machine.service().placement.origin());
         }
         let applied = Index(self.machine.applied());
         self.reads.answer(output.reads, applied, self.ticks, &mut effects.answers);
@@ -476,7 +460,7 @@ impl<S: Founded> Replica<S> {
         }
     }
 
-    fn core_event(&self, observed: Observed) -> Event<S::Event> {
+    fn core_event(&self, observed: Observed) -> Event {
         let log = self.raft.log();
         let details = match observed.what {
             Observation::MembershipChanged { index, .. } => {
@@ -496,7 +480,7 @@ impl<S: Founded> Replica<S> {
         Event::Core(observed, details)
     }
 
-    fn apply(&mut self, entry: &Entry, command: Option<&Command<S::Op>>, effects: &mut Effects<S>) {
+    fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
         let index = entry.index;
         self.untaken_bytes += entry.weight_bytes();
         if self.tick_in_flight == Some(index) {
@@ -529,12 +513,7 @@ impl<S: Founded> Replica<S> {
     }
 
     /// The answer to each call of a command.
-    fn apply_command(
-        &mut self,
-        index: Index,
-        command: &Command<S::Op>,
-        effects: &mut Effects<S>,
-    ) -> Vec<Answer<S::Reply>> {
+    fn apply_command(&mut self, index: Index, command: &Command, effects: &mut Effects) -> Vec<Answer<Reply>> {
         let applied = self.machine.apply(index.0, command);
         let term = self.raft.term();
         effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));
@@ -545,7 +524,7 @@ impl<S: Founded> Replica<S> {
     /// may never learn whether entries of its earlier term were committed. Requests of the present term wait for as
     /// long as it leads. If it lost leadership because it hears no majority, the wait is pointless: its clients should
     /// ask the new leader at once.
-    fn give_up_waiting(&mut self, is_too_long: impl Fn(u64) -> bool + Copy, effects: &mut Effects<S>) {
+    fn give_up_waiting(&mut self, is_too_long: impl Fn(u64) -> bool + Copy, effects: &mut Effects) {
         let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
         let given_up = self
             .waiting
@@ -561,7 +540,7 @@ impl<S: Founded> Replica<S> {
 
     /// Replaces log and state with a snapshot. Whether it contains the requests that waited for earlier entries is
     /// unknown.
-    fn snapshot_installed(&mut self, meta: SnapshotMeta, mut machine: Machine<S>, effects: &mut Effects<S>) {
+    fn snapshot_installed(&mut self, meta: SnapshotMeta, mut machine: Machine, effects: &mut Effects) {
         let index = meta.start.index;
         assert_eq!(Index(machine.applied()), index, "a snapshot that holds another state than it says");
         self.raft.snapshot_installed(meta);
@@ -571,7 +550,7 @@ impl<S: Founded> Replica<S> {
         self.awaited.clear();
         self.is_state_usable = true;
         self.untaken_bytes = 0;
-        self.raft.set_origin(self.machine.service().origin());
+        self.raft.set_origin(self.machine.service().placement.origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
         let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
@@ -646,7 +625,7 @@ impl<S: Founded> Replica<S> {
     }
 
     /// Takes the state that was replaced. To free a large one takes longer than a step may.
-    pub fn take_replaced(&mut self) -> Option<Box<Machine<S>>> {
+    pub fn take_replaced(&mut self) -> Option<Box<Machine>> {
         self.replaced.take()
     }
 
@@ -670,19 +649,18 @@ impl<S: Founded> Replica<S> {
 
     /// Takes the changes that the state database does not have yet, and where a log that continues from them begins.
     /// `None` if there are none, or if their entries are not in the log on disk yet.
-    pub fn take_changes(&mut self, persisted: Index) -> Option<(Changes<S>, LogStart)> {
+    pub fn take_changes(&mut self, persisted: Index) -> Option<(Changes, LogStart)> {
         let (applied, log) = (Index(self.machine.applied()), self.raft.log());
         if applied <= persisted || log.durable() < applied {
             return None;
         }
-        let term = log.term_at(applied).expect("what is applied and not persisted is in the log");
-        let start = LogStart { index: applied, term, membership: log.membership_at(applied).clone() };
+        let start = log.start_at(applied).expect("what is applied and not persisted is in the log");
         self.untaken_bytes = 0;
         Some((self.machine.take_changes(), start))
     }
 
     /// Records that these changes are in the state database.
-    pub fn persisted(&mut self, changes: &Changes<S>) {
+    pub fn persisted(&mut self, changes: &Changes) {
         self.machine.persisted(changes);
         self.machine.leave_to_disk(changes, self.retention.warm_bytes);
         self.keep_values(&[]);
@@ -704,7 +682,7 @@ impl<S: Founded> Replica<S> {
         &self.raft
     }
 
-    pub(super) fn raft_mut(&mut self) -> &mut Raft {
+    pub(crate) fn raft_mut(&mut self) -> &mut Raft {
         &mut self.raft
     }
 
@@ -716,7 +694,7 @@ impl<S: Founded> Replica<S> {
     }
 
     #[must_use]
-    pub fn machine(&self) -> &Machine<S> {
+    pub fn machine(&self) -> &Machine {
         &self.machine
     }
 }

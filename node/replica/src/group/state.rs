@@ -10,43 +10,19 @@ use raftdeck_access::{
     Users,
     audit::{self, AuditLog, Note},
 };
-use raftdeck_jobs::{
-    JobEvent, JobRecords, Jobs, Meta, RestoreError, ScheduleChange, SubmitChecked, SubmitRefusal, WaitingClaims,
-};
+use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, ScheduleChange, SubmitRefusal};
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
-    Admission, At, DecodeError, Feature, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner,
-    SessionReply, Skipped, Waitlist, decode, encode,
+    At, Call, DecodeError, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply, Skipped,
+    decode, encode,
 };
 use raftdeck_placement::Placement;
-use serde::{
-    Deserialize, Deserializer, Serialize, Serializer,
-    de::{
-        DeserializeSeed, EnumAccess, IntoDeserializer as _, VariantAccess as _, Visitor, value::EnumAccessDeserializer,
-    },
-};
+use serde::{Deserializer, Serializer};
 
 use super::{
-    Applied,
-    audited::{self, Audited},
+    Applied, audited,
+    log_codec::{self, KEYS},
 };
-
-/// The number of key operations in the log, where the numbers of job operations count up from 0. Also the first byte of a reply to
-/// one in a session, where those to job operations begin with their format version.
-const KEYS: u8 = 127;
-
-/// The number of operations on users in the log.
-const USERS: u8 = 126;
-
-/// The number of operations on placement in the log.
-const PLACEMENT: u8 = 125;
-
-/// The number in the log of the operation that raises its format.
-const UPGRADE: u8 = 124;
-
-/// The numbers in the log of an operation with an entry for the audit log, and of such an entry alone.
-const AUDITED: u8 = 123;
-const RECORD: u8 = 122;
 
 /// Jobs and keys can each have one part in so many of the memory limit, whatever the other takes. So a full queue stops no lock.
 const RESERVE_SHARE: u64 = 16;
@@ -70,7 +46,6 @@ pub enum Op {
     Placement(Box<raftdeck_placement::Op>),
     /// Raises the format of the log. Only a leader proposes it.
     Upgrade(LogFormat),
-    Audited(Box<Audited>),
     /// Adds an entry to the audit log for what is no single operation, such as a bulk action.
     Record(Box<(Note, audit::Outcome)>),
 }
@@ -87,36 +62,21 @@ pub enum Reply {
 }
 
 impl Op {
-    /// The format that a node must read to apply this operation. The leader refuses it while a member reads only older ones.
-    #[must_use]
-    pub fn format(&self) -> LogFormat {
-        match self {
-            Self::Jobs(op) => LogFormat(op.format()),
-            Self::Keys(op) => LogFormat(op.format()),
-            Self::Users(op) => op.change.format(),
-            Self::Audited(_) | Self::Record(_) => Feature::Audit.since(),
-            Self::Placement(op) => LogFormat(op.format()),
-            Self::Upgrade(format) => *format,
-        }
-    }
-
     /// The leader adds such an operation to the first one of a client.
     pub fn is_added_by_leader(&self) -> bool {
         match self {
-            Self::Placement(op) => matches!(**op, raftdeck_placement::Op::Found(_)),
+            Self::Placement(op) => matches!(**op, raftdeck_placement::Op::Found(_) | raftdeck_placement::Op::Agree(_)),
             Self::Upgrade(_) => true,
-            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) | Self::Audited(_) | Self::Record(_) => false,
+            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) | Self::Record(_) => false,
         }
     }
 
-    /// The operation without its entry for the audit log.
-    #[must_use]
-    pub fn bare(&self) -> &Op {
-        if let Self::Audited(audited) = self { &audited.op } else { self }
+    pub(crate) fn as_claim(&self) -> Option<&raftdeck_jobs::Claim> {
+        self.as_jobs()?.as_claim()
     }
 
     pub(crate) fn as_jobs(&self) -> Option<&raftdeck_jobs::Op> {
-        if let Self::Jobs(op) = self.bare() { Some(op) } else { None }
+        if let Self::Jobs(op) = self { Some(op) } else { None }
     }
 }
 
@@ -146,14 +106,23 @@ impl fmt::Display for Op {
             Self::Users(op) => op.fmt(f),
             Self::Placement(op) => op.fmt(f),
             Self::Upgrade(format) => write!(f, "begin log format {}", format.0),
-            Self::Audited(audited) => audited.op.fmt(f),
             Self::Record(_) => f.write_str("add to the audit log"),
         }
     }
 }
 
 impl Operation for Op {
+    type Note = Note;
+
     const TICK: Self = Self::Jobs(raftdeck_jobs::Op::TICK);
+
+    fn write<S: Serializer>(call: &Call<Self>, serializer: S) -> Result<S::Ok, S::Error> {
+        log_codec::write(call, serializer)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Self>, D::Error> {
+        log_codec::read(deserializer)
+    }
 
     fn opens_session(&self) -> Option<SessionOwner> {
         self.as_jobs().and_then(Operation::opens_session)
@@ -174,7 +143,6 @@ impl Operation for Op {
             Self::Users(op) => raftdeck_machine::digest(op),
             Self::Placement(op) => raftdeck_machine::digest(op),
             Self::Upgrade(format) => raftdeck_machine::digest(format),
-            Self::Audited(audited) => audited.op.request_digest(),
             Self::Record(record) => raftdeck_machine::digest(record),
         }
     }
@@ -186,7 +154,6 @@ impl Operation for Op {
             Self::Users(op) => encode(op, 64).len(),
             Self::Placement(op) => encode(op, 64).len(),
             Self::Upgrade(_) => 0,
-            Self::Audited(audited) => audited.op.weight_bytes() + audited.note.request.len(),
             Self::Record(record) => record.0.request.len(),
         }
     }
@@ -196,88 +163,20 @@ impl Operation for Op {
             Self::Jobs(op) => op.free_space_percent(),
             Self::Keys(op) if op.adds() => 100,
             Self::Keys(_) | Self::Users(_) | Self::Placement(_) | Self::Upgrade(_) | Self::Record(_) => 0,
-            Self::Audited(audited) => audited.op.free_space_percent(),
         }
     }
 
     fn may_follow(&self, earlier: &Self) -> bool {
-        match (self.bare(), earlier.bare()) {
+        match (self, earlier) {
             (Self::Jobs(op), Self::Jobs(earlier)) => op.may_follow(earlier),
             _ => true,
         }
     }
 }
 
-impl Serialize for Op {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Jobs(op) => op.serialize(serializer),
-            Self::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
-            Self::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
-            Self::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
-            Self::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
-            Self::Audited(op) => serializer.serialize_newtype_variant("Op", AUDITED.into(), "Audited", op),
-            Self::Record(record) => serializer.serialize_newtype_variant("Op", RECORD.into(), "Record", record),
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Op {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_enum("Op", &[], AnyOp)
-    }
-}
-
-struct AnyOp;
-
-impl<'de> Visitor<'de> for AnyOp {
-    type Value = Op;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an operation")
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Op, A::Error> {
-        let (number, content): (u32, _) = data.variant()?;
-        if number == u32::from(KEYS) {
-            return Ok(Op::Keys(content.newtype_variant()?));
-        }
-        if number == u32::from(USERS) {
-            return Ok(Op::Users(content.newtype_variant()?));
-        }
-        if number == u32::from(PLACEMENT) {
-            return Ok(Op::Placement(content.newtype_variant()?));
-        }
-        if number == u32::from(AUDITED) {
-            return Ok(Op::Audited(content.newtype_variant()?));
-        }
-        if number == u32::from(RECORD) {
-            return Ok(Op::Record(content.newtype_variant()?));
-        }
-        if number == u32::from(UPGRADE) {
-            let format: LogFormat = content.newtype_variant()?;
-            if format > LogFormat::NEWEST {
-                return Err(serde::de::Error::custom("a log format of a newer release"));
-            }
-            return Ok(Op::Upgrade(format));
-        }
-        raftdeck_jobs::Op::deserialize(EnumAccessDeserializer::new(Numbered { number, content })).map(Op::Jobs)
-    }
-}
-
-/// A variant of an enum whose number was read already.
-struct Numbered<V> {
-    number: u32,
-    content: V,
-}
-
-impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for Numbered<V> {
-    type Error = V::Error;
-    type Variant = V;
-
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, V), V::Error> {
-        Ok((seed.deserialize(self.number.into_deserializer())?, self.content))
-    }
+impl Reply {
+    /// The reply to a claim that has got nothing, and has changed nothing.
+    pub(super) const NO_JOBS: Reply = Reply::Jobs(raftdeck_jobs::Reply::Claimed(Vec::new()));
 }
 
 impl From<SessionReply> for Reply {
@@ -301,47 +200,8 @@ impl Applied<Reply> {
 }
 
 impl State {
-    /// Refuses a submit whose sender has lost its lock.
-    pub fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
-        let (lock, token) = self.fence(op, at)?;
-        (!self.keys.holds_lock(&lock, token)).then(|| SubmitRefusal::Fenced { lock: lock.as_str().into(), token })
-    }
-
-    /// The lock that the sender of a submit must hold, and its token.
-    fn fence(&self, op: &raftdeck_jobs::Op, at: At) -> Option<(String, i64)> {
-        let (raftdeck_jobs::Op::SubmitWith(submit)
-        | raftdeck_jobs::Op::SubmitChecked(SubmitChecked { submit, lock: None, .. })) = op.unowned()
-        else {
-            return None;
-        };
-        let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
-        Some((lock.as_str().to_owned(), token))
-    }
-}
-
-impl Waitlist<Op> for WaitingClaims {
-    fn insert(&mut self, number: u64, op: &Op, has_session: bool) {
-        if let Op::Jobs(op) = op {
-            self.insert(number, op, has_session);
-        }
-    }
-
-    fn remove(&mut self, number: u64) {
-        Waitlist::<raftdeck_jobs::Op>::remove(self, number);
-    }
-}
-
-impl Service for State {
-    type Op = Op;
-    type Reply = Reply;
-    type Event = JobEvent;
-    type Meta = Meta;
-    type Records = JobRecords;
-    type RestoreError = RestoreError;
-    type Waiting = WaitingClaims;
-
-    fn apply(&mut self, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
-        match op {
+    fn execute(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        match &call.op {
             Op::Jobs(op) => {
                 if matches!(op, raftdeck_jobs::Op::Tick) {
                     self.keys.tick(at);
@@ -352,26 +212,96 @@ impl Service for State {
                         lock: lock.as_str().into(),
                         token,
                     })),
-                    None => self.jobs.apply(op, at, events),
+                    None => self.jobs.execute(op, call.user.as_deref(), at, events),
                 })
             }
             Op::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
             Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
             Op::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
             Op::Upgrade(_) => Reply::Upgraded,
-            Op::Audited(audited) => {
-                let reply = self.apply(&audited.op, at, events);
-                if let Some(outcome) = audited::outcome(&reply) {
-                    self.audit.add(&audited.note, outcome, at);
-                }
-                reply
-            }
             Op::Record(record) => {
                 let (note, outcome) = &**record;
                 self.audit.add(note, outcome.clone(), at);
                 Reply::Recorded
             }
         }
+    }
+
+    /// The memory of what users have added to the state, and can remove.
+    pub fn memory_bytes(&self) -> u64 {
+        self.jobs.live_bytes() + self.keys.memory_bytes()
+    }
+
+    /// Says who or what holds most of the memory.
+    pub fn largest_holder(&self) -> Option<String> {
+        let of_keys = self.keys.memory_bytes();
+        if of_keys > self.jobs.live_bytes() {
+            return Some(format!("keys and their history hold {:.1} MB", of_keys as f64 / 1e6));
+        }
+        self.jobs.largest_holder()
+    }
+
+    /// How much of [`State::memory_bytes`] counts against `limit` for this operation. `None` if it adds nothing that lasts.
+    pub fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
+        let jobs = || self.jobs.live_bytes();
+        let keys = self.keys.memory_bytes();
+        let reserve = limit / RESERVE_SHARE;
+        let with = |own: u64, other: u64| own + other.min(limit - reserve);
+        match op {
+            // The jobs of a full cluster must still be able to finish.
+            Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
+                Some(with(jobs(), keys).saturating_sub(reserve))
+            }
+            Op::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
+                Some(with(jobs(), keys).saturating_sub(reserve))
+            }
+            Op::Jobs(op) if op.adds_data() => Some(with(jobs(), keys)),
+            Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
+                matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs(), keys))
+            }
+            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
+                // Celery's results must not use up the reserve of locks.
+                let results = if op.adds_to_celery() { 0 } else { self.keys.celery_use().memory_bytes.min(keys) };
+                Some(with(keys - results, jobs() + results))
+            }
+            _ => None,
+        }
+    }
+
+    /// Refuses a submit whose sender has lost its lock.
+    pub fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
+        let (lock, token) = self.fence(op, at)?;
+        (!self.keys.holds_lock(&lock, token)).then(|| SubmitRefusal::Fenced { lock: lock.as_str().into(), token })
+    }
+
+    /// The lock that the sender of a submit must hold, and its token.
+    fn fence(&self, op: &raftdeck_jobs::Op, at: At) -> Option<(String, i64)> {
+        let raftdeck_jobs::Op::Submit(submit) = op else { return None };
+        // The leader has found the lock in group 1.
+        if submit.read.as_ref().is_some_and(|read| read.lock.is_some()) {
+            return None;
+        }
+        let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
+        Some((lock.as_str().to_owned(), token))
+    }
+}
+
+impl Service for State {
+    type Op = Op;
+    type Reply = Reply;
+    type Event = JobEvent;
+    type Meta = Meta;
+    type Records = JobRecords;
+    type RestoreError = RestoreError;
+
+    fn apply(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        let reply = self.execute(call, at, events);
+        if let Some(note) = &call.audit
+            && let Some(outcome) = audited::outcome(&reply)
+        {
+            self.audit.add(note, outcome, at);
+        }
+        reply
     }
 
     fn next_due_ms(&self) -> Option<u64> {
@@ -397,80 +327,11 @@ impl Service for State {
         }
     }
 
-    fn admit<'a>(&self, op: &Op, in_flight: impl Iterator<Item = &'a Op>) -> Admission {
-        match op {
-            Op::Jobs(op) => self.jobs.admit(op, in_flight.filter_map(Op::as_jobs)),
-            Op::Keys(_) | Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) | Op::Record(_) => Admission::Propose,
-            Op::Audited(audited) => self.admit(&audited.op, in_flight),
-        }
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        self.jobs.live_bytes() + self.keys.memory_bytes()
-    }
-
     fn overhead_bytes(&self) -> u64 {
         // The placement table has one short row for each group.
         // Entries of the audit log leave memory with the next write.
         let Self { jobs, keys, users, placement: _, audit: _ } = self;
         jobs.bounded_bytes() + keys.overhead_bytes() + users.memory_bytes()
-    }
-
-    fn largest_holder(&self) -> Option<String> {
-        let of_keys = self.keys.memory_bytes();
-        if of_keys > self.jobs.live_bytes() {
-            return Some(format!("keys and their history hold {:.1} MB", of_keys as f64 / 1e6));
-        }
-        self.jobs.largest_holder()
-    }
-
-    fn unfair_use(&self, op: &Op, limit: u64) -> Option<String> {
-        self.jobs.unfair_use(op.as_jobs()?, limit)
-    }
-
-    fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
-        let jobs = || self.jobs.live_bytes();
-        let keys = self.keys.memory_bytes();
-        let reserve = limit / RESERVE_SHARE;
-        let with = |own: u64, other: u64| own + other.min(limit - reserve);
-        match op.bare() {
-            // The jobs of a full cluster must still be able to finish.
-            Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
-                Some(with(jobs(), keys).saturating_sub(reserve))
-            }
-            Op::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
-                Some(with(jobs(), keys).saturating_sub(reserve))
-            }
-            Op::Jobs(op) if op.adds_data() => Some(with(jobs(), keys)),
-            Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
-                matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs(), keys))
-            }
-            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
-                // Celery's results must not use up the reserve of locks.
-                let results = if op.adds_to_celery() { 0 } else { self.keys.celery_use().memory_bytes.min(keys) };
-                Some(with(keys - results, jobs() + results))
-            }
-            _ => None,
-        }
-    }
-
-    fn nothing(op: &Op) -> Option<Reply> {
-        op.as_jobs().and_then(Jobs::nothing).map(Reply::Jobs)
-    }
-
-    fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Op>) -> bool {
-        self.jobs.has_more(in_flight.filter_map(Op::as_jobs))
-    }
-
-    fn choose_waiting<'a>(
-        &self,
-        waiting: &WaitingClaims,
-        proposed: impl Iterator<Item = &'a Op>,
-        in_flight: impl Iterator<Item = &'a Op>,
-    ) -> Vec<(u64, Op)> {
-        let (proposed, in_flight) = (proposed.filter_map(Op::as_jobs), in_flight.filter_map(Op::as_jobs));
-        let chosen = self.jobs.choose_waiting(waiting, proposed, in_flight);
-        chosen.into_iter().map(|(number, op)| (number, op.into())).collect()
     }
 
     fn tables(&mut self) -> Vec<&mut dyn Persisted> {
@@ -501,7 +362,7 @@ impl Service for State {
     }
 
     fn absent(&self, op: &Op) -> Vec<u64> {
-        if let Op::Keys(op) = op.bare() { self.keys.absent_for(op) } else { Vec::new() }
+        if let Op::Keys(op) = op { self.keys.absent_for(op) } else { Vec::new() }
     }
 
     fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
@@ -562,14 +423,14 @@ mod tests {
 
     #[test]
     fn operations_on_jobs_have_the_bytes_that_they_always_had() {
-        let submit = || raftdeck_jobs::Op::Submit(Submit { jobs: vec![NewJob::default()] });
-        for op in [submit(), raftdeck_jobs::Op::Tick, raftdeck_jobs::Op::OpenSession] {
+        let submit = || raftdeck_jobs::Op::Submit(Submit::of(vec![NewJob::default()]));
+        for op in [submit(), raftdeck_jobs::Op::Tick, raftdeck_jobs::Op::OPEN_SESSION] {
             let command = Command::of(7, op.clone(), None);
             assert_eq!(command.encode(), raftdeck_jobs::Command::of(7, op, None).encode());
             assert_eq!(Command::decode(&command.encode()), Ok(command));
         }
         assert_eq!(size_of::<Op>(), size_of::<raftdeck_jobs::Op>(), "operations on jobs are not larger");
-        let calls = [submit().into(), put("a"), submit().into()].map(|op| Call { op, session: None });
+        let calls = [submit().into(), put("a"), submit().into()].map(Call::of);
         let mixed = Command { stamp_ms: 7, elapsed_ms: None, calls: calls.to_vec() };
         assert_eq!(Command::decode(&mixed.encode()), Ok(mixed));
     }
@@ -594,7 +455,7 @@ mod tests {
     #[test]
     fn keys_share_sessions_and_storage_with_jobs() {
         let mut machine = Machine::new();
-        machine.apply(1, &Command::of(1, raftdeck_jobs::Op::OpenSession, None));
+        machine.apply(1, &Command::of(1, raftdeck_jobs::Op::OPEN_SESSION, None));
         let hash = machine.state_hash();
         let call = Some(SessionCall { session: SessionId(1), seq: 1 });
         let first = machine.apply(2, &Command::of(1, put("a"), call)).answers;

@@ -1,195 +1,35 @@
-//! Another service with the same replica: a number that clients add to and wait for.
+//! Tests of replicas without a scheduler.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use raftdeck_machine::{
-    Admission, At, DecodeError, Machine, Operation, Persisted, Service, SessionCall, SessionLimits, SessionOwner,
-    SessionRefusal, SessionReply, Waitlist, decode, encode,
-};
+use raftdeck_jobs::{Claim, NewJob, Op, Reply, Submit};
+use raftdeck_machine::SessionCall;
 use raftdeck_raft::{
     Body, Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind,
     StorageId, Term, WriteSeq,
 };
 use raftdeck_shared::wire::DiskSpace;
-use serde::{Deserialize, Serialize};
 
-use super::{
-    LogHold, Refused, Retention, Ticket,
-    effects::{Applied, Effects, Event},
-    input::Input,
-    replica::Replica,
-};
+use super::{Call, Effects, Input, LogHold, Machine, Prospect, Refused, Replica, Retention, Ticket};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Op {
-    Add(u64),
-    /// Waits until the number is at least this.
-    Await(u64),
-    Open,
-    Tick,
+fn submit(handler: &str) -> Call {
+    Call::of(Op::Submit(Submit::of(vec![NewJob { handler: handler.into(), ..NewJob::default() }])))
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Reply {
-    Number(u64),
-    NotYet,
-    Opened(u64),
-    Refused(SessionRefusal),
-}
-
-#[derive(Clone, Debug, Default)]
-struct Number(u64);
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Meta(u64, u64);
-
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[error("none")]
-struct Never;
-
-impl Operation for Op {
-    const TICK: Self = Op::Tick;
-
-    fn opens_session(&self) -> Option<SessionOwner> {
-        (*self == Op::Open).then_some(SessionOwner::NONE)
-    }
-
-    fn weight_bytes(&self) -> usize {
-        8
-    }
-
-    fn free_space_percent(&self) -> u64 {
-        match self {
-            Op::Add(_) => 100,
-            Op::Await(_) => 50,
-            Op::Open | Op::Tick => 0,
-        }
-    }
-
-    fn may_follow(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl From<SessionReply> for Reply {
-    fn from(reply: SessionReply) -> Reply {
-        match reply {
-            SessionReply::Opened(session) => Reply::Opened(session.0),
-            SessionReply::Refused(refusal) => Reply::Refused(refusal),
-        }
-    }
-}
-
-impl From<SessionRefusal> for Reply {
-    fn from(refusal: SessionRefusal) -> Reply {
-        Reply::Refused(refusal)
-    }
-}
-
-impl raftdeck_machine::Meta for Meta {
-    fn now_ms(&self) -> u64 {
-        self.0
-    }
-
-    fn state_hash(&self) -> u64 {
-        self.1
-    }
-}
-
-impl Waitlist<Op> for BTreeMap<u64, Op> {
-    fn insert(&mut self, number: u64, op: &Op, _: bool) {
-        self.insert(number, op.clone());
-    }
-
-    fn remove(&mut self, number: u64) {
-        self.remove(&number);
-    }
-}
-
-impl super::founding::Founded for Number {}
-
-impl Service for Number {
-    type Op = Op;
-    type Reply = Reply;
-    type Event = Reply;
-    type Meta = Meta;
-    type Records = ();
-    type RestoreError = Never;
-    type Waiting = BTreeMap<u64, Op>;
-
-    fn apply(&mut self, op: &Op, _: At, events: &mut Vec<Reply>) -> Reply {
-        match op {
-            Op::Add(more) => {
-                self.0 += more;
-                events.push(Reply::Number(self.0));
-                Reply::Number(self.0)
-            }
-            Op::Await(least) if self.0 < *least => Reply::NotYet,
-            Op::Await(_) | Op::Open | Op::Tick => Reply::Number(self.0),
-        }
-    }
-
-    fn next_due_ms(&self) -> Option<u64> {
-        None
-    }
-
-    fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
-        (*reply != Reply::NotYet).then(|| encode(reply, 16))
-    }
-
-    fn repeat_reply(&self, kept: &[u8], _: u64) -> Result<Reply, DecodeError> {
-        decode(kept)
-    }
-
-    fn admit<'a>(&self, op: &Op, _: impl Iterator<Item = &'a Op>) -> Admission {
-        match op {
-            Op::Add(more) if self.0 + more > 100 => Admission::Full(format!("{} and {more} are over 100", self.0)),
-            Op::Await(least) if self.0 < *least => Admission::Nothing,
-            _ => Admission::Propose,
-        }
-    }
-
-    fn nothing(op: &Op) -> Option<Reply> {
-        matches!(op, Op::Await(_)).then_some(Reply::NotYet)
-    }
-
-    fn has_more<'a>(&self, _: impl Iterator<Item = &'a Op>) -> bool {
-        true
-    }
-
-    fn choose_waiting<'a>(
-        &self,
-        waiting: &Self::Waiting,
-        _: impl Iterator<Item = &'a Op>,
-        _: impl Iterator<Item = &'a Op>,
-    ) -> Vec<(u64, Op)> {
-        let is_served = |op: &Op| matches!(op, Op::Await(least) if self.0 >= *least);
-        waiting.iter().filter(|(_, op)| is_served(op)).map(|(number, op)| (*number, op.clone())).collect()
-    }
-
-    fn tables(&mut self) -> Vec<&mut dyn Persisted> {
-        Vec::new()
-    }
-
-    fn take_records(&mut self) {}
-
-    fn records_persisted(&mut self, (): &()) {}
-
-    fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {
-        Meta(now_ms, state_hash)
-    }
-
-    fn restore(&mut self, _: &Meta, (): ()) -> Result<(), Never> {
-        Ok(())
-    }
-
-    fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
-        raftdeck_machine::digest(&(self.0, now_ms, sessions_digest))
-    }
+fn claim(handler: &str) -> Call {
+    let handlers = vec![handler.into()];
+    Call::of(Op::Claim(Claim {
+        worker: "w".into(),
+        queues: Vec::new(),
+        handlers,
+        max_jobs: 1,
+        lease_ms: 60_000,
+        round_robin: false,
+    }))
 }
 
 /// A group with one node, whose writes complete at once.
-struct Group(Replica<Number>);
+struct Group(Replica);
 
 impl Group {
     fn new() -> Group {
@@ -203,7 +43,7 @@ impl Group {
     }
 
     /// Handles an input and everything that follows from it.
-    fn handle(&mut self, input: Input<Number>) -> Effects<Number> {
+    fn handle(&mut self, input: Input) -> Effects {
         let mut all = Effects::default();
         let mut inputs = vec![input];
         while !inputs.is_empty() || self.0.can_wake() {
@@ -215,17 +55,17 @@ impl Group {
         all
     }
 
-    fn ask(&mut self, ticket: u64, op: Op, call: Option<SessionCall>) -> Result<Reply, Refused> {
-        let effects = self.handle(Input::Request(Ticket(ticket), op, call));
+    fn ask(&mut self, ticket: u64, call: Call) -> Result<Reply, Refused> {
+        let effects = self.handle(Input::Request(Ticket(ticket), call));
         let [(_, reply)] = &effects.replies[..] else { panic!("{effects:?}") };
-        reply.clone().map(|applied| applied.reply)
+        reply.clone().map(|applied| applied.of_jobs().reply)
     }
 }
 
 /// Three nodes whose writes complete at once, and whose messages take a tick.
 #[derive(Default)]
 struct Nodes {
-    up: Vec<Replica<Number>>,
+    up: Vec<Replica>,
     sent: Vec<Envelope>,
     /// Nodes whose hashes have another format than those of the rest.
     old: Vec<NodeId>,
@@ -233,11 +73,11 @@ struct Nodes {
 }
 
 impl Nodes {
-    /// Adds a node whose log has an entry of each of these terms, all of them applied to this number.
+    /// Adds a node whose log has an entry of each of these terms, all of them applied. Another number gives another state.
     fn start(&mut self, terms: &[u64], number: u64) {
         let id = self.up.len() as u64 + 1;
         let config = Config::new(NodeId(id), StorageId(id.into()), Membership::of([1, 2, 3].map(NodeId)), id);
-        let mut machine = Machine::with_limits(Number(number), SessionLimits::default());
+        let mut machine = Machine::with_id_offset(number);
         let entry =
             |(index, term): (u64, &u64)| Entry { index: Index(index), term: Term(*term), kind: EntryKind::Noop };
         let entries: Vec<Entry> = (1..).zip(terms).map(entry).collect();
@@ -262,7 +102,7 @@ impl Nodes {
             let id = replica.raft().id();
             let messages = arrived.iter().filter(|message| message.to == id).cloned().map(Input::Message);
             let requests = if replica.raft().role() == RoleKind::Leader { requests } else { 0 };
-            let requests = (0..requests).map(|ticket| Input::Request(Ticket(ticket), Op::Open, None));
+            let requests = (0..requests).map(|ticket| Input::Request(Ticket(ticket), Call::of(Op::OPEN_SESSION)));
             let mut inputs: Vec<_> = messages.chain([Input::Tick]).chain(requests).collect();
             while !inputs.is_empty() {
                 let Effects { write, send, diverged, .. } = replica.handle(0, inputs.drain(..));
@@ -284,6 +124,8 @@ impl Nodes {
 
 /// Three nodes with a short log. The disk of a follower takes `delay` ticks for a write.
 struct Lagging {
+    /// What the leader has written, for its archive.
+    stored: Vec<raftdeck_raft::Entry>,
     nodes: Nodes,
     leader: usize,
     slow: usize,
@@ -298,7 +140,15 @@ impl Lagging {
         (0..3).for_each(|_| nodes.start(&[], 0));
         assert_eq!(nodes.wrong(200, 0), None);
         let leader = nodes.up.iter().position(|replica| replica.raft().role() == RoleKind::Leader).unwrap();
-        Lagging { nodes, leader, slow: (leader + 1) % 3, delay, writes: VecDeque::new(), persisted: [Index(0); 3] }
+        Lagging {
+            stored: Vec::new(),
+            nodes,
+            leader,
+            slow: (leader + 1) % 3,
+            delay,
+            writes: VecDeque::new(),
+            persisted: [Index(0); 3],
+        }
     }
 
     /// The leader gets a request, and each node writes its state if it can.
@@ -307,7 +157,7 @@ impl Lagging {
         for (place, replica) in self.nodes.up.iter_mut().enumerate() {
             let messages = arrived.iter().filter(|message| message.to == replica.raft().id()).cloned();
             let mut inputs = Vec::from_iter(messages.map(Input::Message).chain([Input::Tick]));
-            inputs.extend((place == self.leader).then_some(Input::Request(Ticket(0), Op::Open, None)));
+            inputs.extend((place == self.leader).then_some(Input::Request(Ticket(0), Call::of(Op::OPEN_SESSION))));
             if place == self.slow && self.writes.len() >= self.delay {
                 inputs.extend(self.writes.pop_front().flatten().map(Input::Persisted));
             }
@@ -317,7 +167,16 @@ impl Lagging {
                 inputs.push(Input::StatePersisted(start.index));
             }
             while !inputs.is_empty() {
-                let Effects { write, send, .. } = replica.handle(0, inputs.drain(..));
+                let Effects { write, send, send_archived, .. } = replica.handle(0, inputs.drain(..));
+                let log = replica.raft().log();
+                if place == self.leader {
+                    self.stored.extend_from_slice(log.range(Index(self.stored.len() as u64 + 1), log.last().0));
+                }
+                for (mut envelope, last) in send_archived {
+                    let raftdeck_raft::Body::Append(append) = &mut envelope.body else { unreachable!() };
+                    append.entries = self.stored[append.prev.0.0 as usize..last.0 as usize].to_vec();
+                    self.nodes.sent.push(envelope);
+                }
                 self.nodes.sent.extend(send);
                 if place == self.slow {
                     self.writes.push_back(write.map(|write| write.seq));
@@ -348,12 +207,8 @@ impl Lagging {
         (group, index)
     }
 
-    fn snapshot_taken(&mut self, index: Index) -> Option<Index> {
-        let leader = &mut self.nodes.up[self.leader];
-        self.nodes
-            .sent
-            .extend(leader.handle(0, [Input::SnapshotTaken(raftdeck_raft::SnapshotId { index, checksum: 0 }, 1)]).send);
-        leader.raft().snapshot().map(|meta| meta.start.index)
+    fn archive(&self) -> &raftdeck_raft::Archive {
+        self.log(self.leader).archive()
     }
 
     fn log(&self, place: usize) -> &raftdeck_raft::Log {
@@ -370,14 +225,14 @@ fn a_follower_whose_disk_always_lags_writes_its_state() {
 }
 
 #[test]
-fn the_log_grows_for_a_follower_that_is_behind_while_memory_is_free() {
+fn the_archive_grows_for_a_follower_that_is_behind_while_memory_is_free() {
     let needs_snapshot = |delay, memory_bytes| {
         let mut group = Lagging::new(delay, Retention::new(10_000, 500));
         group.nodes.up[group.leader].set_memory_limit(NodeId(group.leader as u64 + 1), memory_bytes);
         (0..300).any(|_| {
             group.tick();
-            assert!(group.log(group.leader).bytes() < 10 * 500);
-            group.log(group.leader).start().index > group.log(group.slow).durable()
+            assert!(group.log(group.leader).bytes() < 3 * 500 && group.archive().bytes() < 8 * 500);
+            group.log(group.leader).archive().after() > group.log(group.slow).durable()
         })
     };
     assert!(!needs_snapshot(30, 1 << 30));
@@ -389,26 +244,24 @@ fn the_log_grows_for_a_follower_that_is_behind_while_memory_is_free() {
 fn the_log_stays_for_a_snapshot_that_is_being_made() {
     let (mut group, index) = Lagging::making_a_snapshot();
     (0..100).for_each(|_| group.tick());
-    assert_eq!(group.snapshot_taken(index), Some(index));
+    assert_eq!(group.archive().after(), index);
 }
 
 #[test]
 fn a_follower_that_dies_during_its_snapshot_does_not_hold_the_log_for_ever() {
     let (mut group, index) = Lagging::making_a_snapshot();
-    assert_eq!(group.snapshot_taken(index), Some(index));
     group.tick_without_slow(50);
-    assert_eq!(group.log(group.leader).start().index, index);
+    assert_eq!(group.archive().after(), index);
     group.tick_without_slow(1_000);
-    assert!(group.log(group.leader).bytes() < 3 * 500, "{} bytes", group.log(group.leader).bytes());
+    assert_eq!(group.archive().bytes(), 0);
 }
 
 #[test]
 fn a_follower_that_answers_and_never_stores_its_snapshot_costs_a_bounded_log_and_no_memory() {
-    let (mut group, index) = Lagging::making_a_snapshot();
-    assert_eq!(group.snapshot_taken(index), Some(index));
+    let (mut group, _) = Lagging::making_a_snapshot();
     for _ in 0..1_000 {
         group.tick();
-        assert!(group.log(group.leader).bytes() < 3 * 500 + 5_000);
+        assert!(group.log(group.leader).bytes() < 3 * 500 && group.archive().bytes() < 500 + 2 * 5_000);
         let leader = &group.nodes.up[group.leader];
         assert_eq!(leader.memory_use().bytes, leader.machine().overhead_bytes(), "only the sessions count");
     }
@@ -471,43 +324,41 @@ fn a_difference_is_forgotten_when_the_follower_has_another_format() {
 }
 
 #[test]
-fn a_replica_can_run_another_service() {
+fn a_prediction_knows_every_reason_for_which_a_request_is_refused() {
     let mut group = Group::new();
-    let effects = group.handle(Input::Request(Ticket(1), Op::Add(3), None));
-    let applied = Event::Applied { term: group.0.raft().term(), index: Index(2), what: Reply::Number(3) };
-    assert!(effects.events.contains(&applied), "{effects:?}");
-    assert_eq!(group.ask(2, Op::Add(98), None), Err(Refused::Full("3 and 98 are over 100".into())));
+    let Ok(Reply::SessionOpened { session }) = group.ask(1, Call::of(Op::OPEN_SESSION)) else { panic!("no session") };
+    let call = |seq| submit("echo").in_session(Some(SessionCall { session, seq }));
+    assert_eq!(group.0.predict(claim("echo"), 0), Prospect::Idle);
+    assert_eq!(group.0.predict(submit("mistyped"), 0), Prospect::Refused);
+    assert_eq!(group.0.predict(call(1), 0), Prospect::Ready);
+    let first = group.ask(2, call(1));
+    assert_eq!(group.0.predict(claim("echo"), 0), Prospect::Ready);
 
-    let Ok(Reply::Opened(session)) = group.ask(3, Op::Open, None) else { panic!("no session") };
-    let call = Some(SessionCall { session: raftdeck_machine::SessionId(session), seq: 1 });
-    assert_eq!(group.ask(4, Op::Add(4), call), Ok(Reply::Number(7)));
-    assert_eq!(group.ask(5, Op::Add(4), call), Ok(Reply::Number(7)), "a repeated call is executed once");
+    group.0.set_memory_limit(NodeId(1), 1);
+    assert_eq!(group.0.predict(call(2), 0), Prospect::Refused);
+    assert!(matches!(group.ask(3, call(2)), Err(Refused::NoMemory(..))));
+    assert_eq!((group.0.predict(call(1), 0), group.ask(4, call(1))), (Prospect::Done, first));
 
-    let waits = group.handle(Input::Wait(Ticket(6), Op::Await(9), None, 100));
-    assert_eq!(waits.replies, []);
-    let served = group.handle(Input::Request(Ticket(7), Op::Add(5), None)).replies;
-    let tickets: Vec<_> = served.iter().map(|(ticket, _)| *ticket).collect();
-    assert_eq!(tickets, [Ticket(7), Ticket(6)], "the long poll ends when the number is reached");
-    assert!(matches!(&served[1].1, Ok(Applied { reply: Reply::Number(12), .. })));
+    group.0.set_memory_limit(NodeId(1), 1 << 30);
+    let _ = group.handle(Input::DiskSpace(NodeId(1), Some(DiskSpace { free_bytes: 1, limit_bytes: 100 })));
+    assert_eq!(group.0.predict(call(2), 0), Prospect::Refused);
 }
 
 #[test]
 fn only_long_polls_that_would_get_something_are_checked_for_their_clients() {
     let mut group = Group::new();
     for ticket in 0..1000 {
-        let least = if ticket < 998 { 50 } else { 1 };
-        let _ = group.handle(Input::Wait(Ticket(ticket), Op::Await(least), None, 1000));
+        let handler = if ticket < 998 { "other" } else { "echo" };
+        let _ = group.handle(Input::Wait(Ticket(ticket), claim(handler), 1000));
     }
-    let write = group.0.handle(0, [Input::Request(Ticket(1000), Op::Add(1), None)]).write.unwrap();
-    let _ = group.0.handle(0, [Input::Persisted(write.seq)]);
     let mut asked = Vec::new();
-    let woken = group.0.handle_for(0, [], |ticket| {
+    let woken = group.0.handle_for(0, [Input::Request(Ticket(1000), submit("echo"))], |ticket| {
         asked.push(ticket.0);
         ticket.0 == 998
     });
-    assert_eq!(asked, [998, 999, 999]);
+    assert_eq!(asked, [998, 999]);
     let served = group.handle(Input::Persisted(woken.write.unwrap().seq)).replies;
-    assert!(matches!(served[..], [(Ticket(999), Ok(_))]), "{served:?}");
+    assert!(matches!(served[..], [(Ticket(1000), Ok(_)), (Ticket(999), Ok(_))]), "{served:?}");
     for _ in 0..100 {
         assert_eq!(group.0.handle_for(0, [Input::Tick], |_| true).replies, []);
     }
@@ -520,7 +371,7 @@ fn the_less_disk_space_is_free_the_more_operations_are_refused() {
     let mut accepted = |free_bytes| {
         let low = Some(DiskSpace { free_bytes, limit_bytes: 100 }).filter(DiskSpace::is_low);
         let _ = group.handle(Input::DiskSpace(NodeId(1), low));
-        [Op::Add(1), Op::Await(1), Op::Tick].map(|op| match group.ask(1, op, None) {
+        [submit("echo"), claim("echo"), Call::of(Op::Tick)].map(|call| match group.ask(1, call) {
             Ok(_) => true,
             Err(Refused::LowDisks(_)) => false,
             Err(other) => panic!("{other}"),

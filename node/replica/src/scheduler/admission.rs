@@ -14,7 +14,7 @@ use super::{
     context::Context,
     request::{Control, Proposal},
 };
-use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ticket, audited::Audited};
+use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ticket};
 
 /// Maximum of the requests that have not been looked at, and of those that are parked.
 const WAITING_MAX: usize = 4096;
@@ -152,23 +152,12 @@ impl Gates {
     }
 }
 
-fn propose(cx: &mut Context, ticket: Ticket, Proposal { op, session, wait, user, audit }: Proposal<Op>) {
-    let op = match op {
-        Op::Jobs(op) => op.for_log(user.as_deref(), |feature| cx.replica.can_write(feature)).into(),
-        other => other,
-    };
-    let op = match audit {
-        Some(note) => Op::Audited(Box::new(Audited { note: *note, op })),
-        None => op,
-    };
-    if let Err(refused) = cx.settings.guard.check(&cx.replica, &op, user.as_deref()) {
-        return cx.respond(ticket, Err(refused));
-    }
-    cx.inputs.push(match wait {
-        None => Input::Request(ticket, op, session),
+fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>) {
+    cx.inputs.push(match proposal.wait {
+        None => Input::Request(ticket, proposal.into_call()),
         Some(wait) => {
             let ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.into());
-            Input::Wait(ticket, op, session, u64::try_from(ticks).unwrap_or(u64::MAX))
+            Input::Wait(ticket, proposal.into_call(), u64::try_from(ticks).unwrap_or(u64::MAX))
         }
     });
 }

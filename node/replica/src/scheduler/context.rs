@@ -1,8 +1,10 @@
 //! What all parts of the scheduler share: the replica, the time, and the output so far.
 
+use std::sync::Arc;
+
 use raftdeck_machine::Feature;
-use raftdeck_raft::{Body, Envelope, Index, Membership, NodeId, PeerView, Raft, Restart, RoleKind};
-use raftdeck_shared::wire::DiskSpace;
+use raftdeck_raft::{Body, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind};
+use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 
 use super::{message::Message, request::Response, settings::Settings};
 use crate::{
@@ -36,6 +38,7 @@ pub(super) struct Context {
     pub(super) disk: DiskSpace,
     /// The state database has everything up to this entry.
     pub(super) persisted: Index,
+    pub(super) retention_rules: Arc<JobSettings>,
     /// For the next round of the replica.
     pub(super) inputs: Vec<Input>,
     pub(super) output: Output,
@@ -44,16 +47,19 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn new(settings: Settings, found: Restart, machine: Machine, disk: DiskSpace) -> Context {
         let persisted = found.applied;
-        let replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.retention);
+        let retention_rules =
+            Arc::new(settings.config.as_ref().map(|config| config.retention(machine.format())).unwrap_or_default());
+        let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.retention);
+        replica.set_guard(settings.guard.clone());
         let inputs = vec![Input::StatePersisted(persisted)];
-        Context { settings, replica, now_ms: 0, disk, persisted, inputs, output: Output::default() }
+        Context { settings, replica, now_ms: 0, disk, persisted, retention_rules, inputs, output: Output::default() }
     }
 
     /// The context of the replica that takes the place of this one.
     pub(super) fn successor(&mut self, found: Restart, machine: Machine) -> Context {
         let mut settings = self.settings.clone();
-        // Only a replica that has never had entries may bootstrap its group.
-        settings.raft.bootstrap = Membership::default();
+        // A replica that has lost its entries must not bootstrap its group again.
+        settings.raft.bootstrap = found.start.membership.clone();
         settings.raft.seed = settings.raft.seed.wrapping_add(self.now_ms);
         let mut next = Context::new(settings, found, machine, self.disk);
         next.replica.take_over_from(&mut self.replica);
@@ -68,6 +74,11 @@ impl Context {
 
     pub(super) fn leads(&self) -> bool {
         self.raft().role() == RoleKind::Leader
+    }
+
+    /// Whether it leads, and has applied all that earlier leaders have committed.
+    pub(super) fn leads_with_all_entries(&self) -> bool {
+        self.leads() && self.replica.has_applied_own_term()
     }
 
     /// Whether this is one of several groups, and only exchanges heartbeats or has no replica here.

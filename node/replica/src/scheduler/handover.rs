@@ -1,9 +1,11 @@
-//! A leader whose own copy of the state fails it lets another node lead.
+//! Keeps leadership from nodes whose own disk or state fails them. The core acts on it, see [`Raft::may_lead`](raftdeck_raft::Raft::may_lead).
+
+use std::collections::BTreeMap;
 
 use raftdeck_raft::NodeId;
 use tracing::warn;
 
-use super::context::Context;
+use super::{context::Context, message::Message};
 use crate::group::{Input, Ticket};
 
 /// The pause between two transfers. The next leader may fail too, and the group takes no writes during a transfer.
@@ -18,6 +20,10 @@ pub(super) struct Handover {
     tried: Option<NodeId>,
     /// For how long the task on the state database has run. Ticks leave out the time for which the process was stopped.
     task_ticks: u64,
+    /// The peers that have said that they are unfit, and until when that counts.
+    unfit_peers: BTreeMap<NodeId, u64>,
+    /// The leader that this node has last said it to, and when.
+    told: Option<(NodeId, u64)>,
 }
 
 impl Handover {
@@ -35,6 +41,24 @@ impl Handover {
         self.task_ticks * cx.settings.tick_ms >= HANGING_MS
     }
 
+    pub(super) fn peer_is_unfit(&mut self, cx: &Context, peer: NodeId) {
+        self.unfit_peers.insert(peer, cx.now_ms + 2 * cx.election_ms());
+    }
+
+    /// `unfitness` says why this node should not lead, if so.
+    pub(super) fn follow(&mut self, cx: &mut Context, unfitness: Option<&str>) {
+        self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
+        let own = unfitness.map(|_| cx.raft().id());
+        cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect());
+        let (Some(why), Some(leader)) = (unfitness, cx.raft().leader()) else { return };
+        if cx.leads() {
+            self.step_aside(cx, why);
+        } else if self.told.is_none_or(|(told, at_ms)| told != leader || cx.now_ms - at_ms >= cx.election_ms() / 2) {
+            self.told = Some((leader, cx.now_ms));
+            cx.send(leader, &Message::Unfit);
+        }
+    }
+
     /// Transfers leadership, if this node leads. The voters that have all committed entries take turns in the order of their ids.
     pub(super) fn step_aside(&mut self, cx: &mut Context, why: &str) {
         if cx.now_ms < self.not_before_ms {
@@ -42,9 +66,7 @@ impl Handover {
         }
         let raft = cx.raft();
         let previous = self.tried.unwrap_or(raft.id());
-        let able = cx.live_followers().filter(|(node, view)| {
-            raft.membership().voters.contains(node) && !view.damaged && view.matched >= raft.commit()
-        });
+        let able = cx.live_followers().filter(|(node, view)| raft.may_lead(*node) && view.matched >= raft.commit());
         let Some(successor) = able.map(|(node, _)| node).min_by_key(|node| (*node <= previous, *node)) else { return };
         warn!("hands leadership over to {successor}, because {why}");
         self.tried = Some(successor);

@@ -18,6 +18,8 @@ pub(super) enum Message {
     ResyncGranted {
         asked_ms: u64,
     },
+    /// A follower should not lead. It repeats this for as long as that lasts.
+    Unfit,
 }
 
 impl Message {

@@ -13,7 +13,10 @@
 //! |---|---|
 //! | `admission` | which requests wait: for a batch, for a leader, or under backpressure |
 //! | `state_writes` | when the state database is written |
+//! | `retention` | which settings enter the log, and when finished jobs are deleted |
 //! | `sending`, `receiving` | snapshots and backups, and what is kept for them |
+//! | `archive_reads` | when old entries are read for a follower |
+//! | `space` | what may take the last disk space |
 //! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
 //! | `resync`, `replacement` | whether a replica may be given up, and the order of the steps that replace it |
 //! | `handover` | when a leader with a bad disk lets another node lead |
@@ -27,6 +30,7 @@
 //! - what is kept for a follower or a backup has a bound. At the bound that party is given up, and no client is refused.
 
 mod admission;
+mod archive_reads;
 mod budget;
 mod context;
 mod handover;
@@ -36,21 +40,24 @@ mod repair;
 mod replacement;
 mod request;
 mod resync;
+mod retention;
 mod scrubbing;
 mod sending;
 mod settings;
+mod space;
 mod state_writes;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raftdeck_machine::LogFormat;
+use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_placement::{Steward, Table};
-use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Restart, SnapshotTask, Write};
-use raftdeck_shared::wire::DiskSpace;
+use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, SnapshotTask, Write};
+use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 
 use self::{
     admission::Admission,
+    archive_reads::ArchiveReads,
     context::Context,
     handover::Handover,
     message::Message,
@@ -58,8 +65,10 @@ use self::{
     repair::Repairs,
     replacement::{Reason, Replacement},
     resync::{Grants, Resync},
+    retention::Retention,
     scrubbing::Scrubbing,
     sending::Sending,
+    space::Floor,
     state_writes::StateWrites,
 };
 pub use self::{
@@ -68,8 +77,10 @@ pub use self::{
     repair::give_back,
     request::{Answer, Control, Proposal, Request, Response},
     settings::{Pacing, Settings},
+    space::SnapshotGate,
 };
 use crate::{
+    config::ConfigSources,
     group::{Effects, Guard, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
     storage::{
         StorageError,
@@ -93,8 +104,11 @@ pub struct Scheduler {
     node_memory: BTreeMap<NodeId, u64>,
     admission: Admission,
     state_writes: StateWrites,
+    retention: Retention,
     sending: Sending,
     receiving: Receiving,
+    archive_reads: ArchiveReads,
+    floor: Floor,
     scrubbing: Scrubbing,
     repairs: Repairs,
     resync: Resync,
@@ -123,6 +137,8 @@ pub struct Health {
     pub repaired_records: u64,
     /// The state database is corrupt beyond single records.
     pub is_corrupt: bool,
+    /// It stores no entries for now: it needs a snapshot, or disk space.
+    pub is_held_up: bool,
     /// The size of a snapshot that this follower needs, and has no room for.
     pub lacks_room_for: Option<u64>,
     /// A follower of this leader that answers, and has not stored the snapshot that it was offered.
@@ -149,8 +165,11 @@ impl Scheduler {
             node_memory: BTreeMap::new(),
             admission: Admission::default(),
             state_writes: StateWrites::default(),
+            retention: Retention::default(),
             sending: Sending::default(),
             receiving: Receiving::default(),
+            archive_reads: ArchiveReads::default(),
+            floor: Floor::default(),
             scrubbing: Scrubbing::default(),
             repairs: Repairs::default(),
             resync: Resync::default(),
@@ -192,11 +211,15 @@ impl Scheduler {
         if let Input::Message(envelope) = &input {
             match &envelope.body {
                 Body::Repair(bytes) => return self.hear(envelope, bytes),
-                // The placement table may want this node to lead, which could serve no claim.
-                Body::TimeoutNow if self.handover.is_state_hanging(&self.cx) || !self.cx.replica.is_state_usable() => {
-                    return;
+                Body::Append(append) if append.prev.0 == Index(0) && self.gets_no_snapshot_from(envelope.from) => {
+                    self.to_replace.get_or_insert(Reason::OlderLeader);
                 }
-                Body::Appended { .. } | Body::Rejected(_) => self.sending.has_answered(envelope.from),
+                Body::Append(append) if self.floor.declines(&mut self.cx, append) => return,
+                Body::Appended { .. } | Body::Rejected(Rejection { wants_snapshot: None, .. }) => {
+                    self.sending.has_answered(envelope.from);
+                }
+                // Its snapshot is gone, and it can store one now.
+                Body::SnapshotWanted { .. } if !self.sending.is_frozen() => self.sending.has_answered(envelope.from),
                 _ => {}
             }
         }
@@ -230,12 +253,14 @@ impl Scheduler {
 
     /// The handlers or the limits of keys have changed.
     pub fn set_guard(&mut self, guard: Guard) {
+        self.cx.replica.set_guard(guard.clone());
         self.cx.settings.guard = guard;
     }
 
-    /// The host has given the state database other rules of retention. They take effect without a further entry.
-    pub fn retention_changed(&mut self) {
-        self.state_writes.look_for_deletions();
+    /// A file, the settings in the log of group 1 or the report of a peer has changed.
+    pub fn set_config(&mut self, config: ConfigSources) {
+        self.cx.settings.config = Some(config);
+        self.retention.config_changed();
     }
 
     /// A task has ended. After one on the state database, the host must call [`Scheduler::run`] before anyone reads the replica:
@@ -253,6 +278,7 @@ impl Scheduler {
         }
         match done {
             Done::Log(LogDone::Appended(seq)) => self.cx.inputs.push(Input::Persisted(seq)),
+            Done::Log(LogDone::Read(entries)) => self.archive_reads.read(&mut self.cx, entries),
             Done::Log(LogDone::Deleted(_)) => unreachable!("only a replacement deletes the log"),
             Done::State(done) => self.state_task_finished(done),
             Done::File(done) => self.file_task_finished(done),
@@ -287,6 +313,14 @@ impl Scheduler {
         self.cx.replica.keep_values(values);
     }
 
+    /// A leader of release 0.4.0 or earlier answers a request for a snapshot with its first entry, if it still has that.
+    fn gets_no_snapshot_from(&self, peer: NodeId) -> bool {
+        let raft = self.cx.raft();
+        raft.lacks_state()
+            && raft.leader() == Some(peer)
+            && !self.cx.replica.is_known_to(peer, Feature::LoggedRetention)
+    }
+
     fn set_node_memory(&mut self, node: NodeId, bytes: u64) {
         if self.node_memory.insert(node, bytes) != Some(bytes) {
             let share = self.cx.settings.budget.share(self.cx.settings.group, bytes, 0);
@@ -307,9 +341,10 @@ impl Scheduler {
             Message::ResyncWanted { asked_ms } => {
                 // A leader with corruption of its own could not refill the follower, and may need that follower's copies.
                 if !self.resync.is_corrupt() && self.repairs.is_empty() {
-                    self.grants.wanted(&mut self.cx, peer, asked_ms);
+                    self.grants.wanted(&mut self.cx, &mut self.sending, peer, asked_ms);
                 }
             }
+            Message::Unfit => self.handover.peer_is_unfit(&self.cx, peer),
             Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),
         }
     }
@@ -318,8 +353,9 @@ impl Scheduler {
         let cx = &mut self.cx;
         self.handover.state_task_finished();
         match done {
-            StateDone::Written { changes, has_more, wal_bytes } => {
-                self.state_writes.written(cx, changes.as_deref(), has_more);
+            StateDone::Written { changes, has_more, wal_bytes, expired, rules } => {
+                self.state_writes.written(cx, changes.as_deref(), has_more, !expired.is_empty());
+                self.retention.found(expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
             }
             StateDone::Loaded { places, values } => {
@@ -340,6 +376,13 @@ impl Scheduler {
             StateDone::Installed => {
                 self.receiving.installed(cx);
                 self.forget_database();
+            }
+            StateDone::Rewritten if !cx.replica.is_state_usable() => {
+                _ = self.to_replace.get_or_insert(Reason::Rewritten);
+            }
+            StateDone::Rewritten => {
+                self.resync.rewritten();
+                self.scrubbing = Scrubbing::default();
             }
             StateDone::Corrupt(error, access) => self.found_corruption(error, access),
             StateDone::CopyRead { copy: None, .. } | StateDone::Ended => {}
@@ -364,8 +407,9 @@ impl Scheduler {
                 }
             }
             FileDone::ChunkRead { to, id, chunk } => self.sending.chunk_read(cx, to, id, chunk),
-            FileDone::Begun { meta, stored, state_bytes } => self.receiving.begun(cx, &meta, stored, state_bytes),
-            FileDone::Stored { id, stored } => cx.inputs.push(Input::ChunkStored(id, stored)),
+            FileDone::Begun { meta, stored, state_bytes } => self.receiving.begun(cx, meta, stored, state_bytes),
+            FileDone::Stored { id, stored } => self.receiving.stored(cx, id, stored),
+            FileDone::Discarded => {}
             FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
         }
     }
@@ -403,12 +447,15 @@ impl Scheduler {
         self.cx.now_ms = now_ms;
         let has_ticked = std::mem::take(&mut self.has_ticked);
         if self.replacement.is_none() {
+            if self.retention.follow(&mut self.cx) {
+                self.state_writes.look_for_deletions();
+            }
             let holds_writes = self.holds_new_data();
             self.admission.admit(&mut self.cx, has_ticked, holds_writes, &mut is_gone);
             self.round(is_gone);
             self.supervise();
         }
-        self.begin_log_write();
+        self.begin_log_task();
         if self.replacement.is_some() {
             self.continue_replacement();
         } else {
@@ -428,9 +475,10 @@ impl Scheduler {
         self.may_wake = has_news && cx.replica.can_wake();
         self.admission.note_leader(cx);
 
-        let Effects { write, send, replies, answers, snapshots, events, diverged } = effects;
+        let Effects { write, send, send_archived, replies, answers, snapshots, events, diverged } = effects;
         self.log_writes.extend(write);
         cx.output.send.extend(send);
+        self.archive_reads.add(send_archived);
         cx.output.events.extend(events);
         cx.output.garbage = cx.replica.take_replaced();
         for (ticket, reply) in replies {
@@ -441,7 +489,7 @@ impl Scheduler {
         }
         for task in snapshots {
             match task {
-                SnapshotTask::Take { .. } => self.sending.snapshot_wanted(),
+                SnapshotTask::Take { at_least } => self.sending.snapshot_wanted(at_least),
                 SnapshotTask::Read { to, id, offset } => self.sending.chunk_wanted(cx, to, id, offset),
                 SnapshotTask::Begin(meta) => self.receiving.offered(meta),
                 SnapshotTask::Store(chunk) => self.receiving.store(chunk),
@@ -461,22 +509,33 @@ impl Scheduler {
 
     /// Acts on what has taken too long, and on what is wrong with the disk.
     fn supervise(&mut self) {
+        let unfitness = self.unfitness();
         let cx = &mut self.cx;
         self.resync.set_overdue(self.repairs.overdue(cx));
         self.repairs.ask_peers(cx);
         self.sending.expire(cx);
-        self.receiving.expire(cx);
-        if self.resync.is_corrupt() {
-            self.handover.step_aside(cx, "its state database is corrupt");
-        } else if self.handover.is_state_hanging(cx) {
-            self.handover.step_aside(cx, "its state database hangs");
-        }
+        self.state_writes.has_stuck_follower = self.sending.stuck_follower(cx).is_some();
+        self.receiving.supervise(cx);
+        self.handover.follow(cx, unfitness);
         if self.receiving.is_installing() {
             return; // The snapshot replaces the replica first.
         }
-        let resync = self.resync.ask_leader(cx, self.receiving.needs_own_space());
+        let resync = if self.receiving.needs_own_space(cx) { Some(Reason::NoRoom) } else { self.resync.ask_leader(cx) };
         if let Some(reason) = self.to_replace.take().or(resync).or_else(|| self.resync.rebuild(cx)) {
             self.begin_replacement(reason);
+        }
+    }
+
+    /// Why this node should not lead.
+    fn unfitness(&self) -> Option<&'static str> {
+        if self.resync.is_corrupt() {
+            Some("its state database is corrupt")
+        } else if self.handover.is_state_hanging(&self.cx) {
+            Some("its state database hangs")
+        } else if !self.cx.disk.has_room_for(0) {
+            Some("its disk is almost full")
+        } else {
+            None
         }
     }
 
@@ -502,8 +561,16 @@ impl Scheduler {
             && replica.raft().in_touch()
     }
 
-    fn begin_log_write(&mut self) {
-        if !self.in_flight.log && !self.log_writes.is_empty() && !self.holds_log() {
+    fn begin_log_task(&mut self) {
+        if self.in_flight.log {
+            return;
+        }
+        let is_write_waiting = !self.log_writes.is_empty() && !self.holds_log();
+        if self.replacement.is_none()
+            && let Some(read) = self.archive_reads.next_task(is_write_waiting)
+        {
+            self.begin(Task::Log(read));
+        } else if is_write_waiting {
             let writes = std::mem::take(&mut self.log_writes);
             self.begin(Task::Log(LogTask::Append(writes)));
         }
@@ -540,7 +607,15 @@ impl Scheduler {
         if !cx.replica.awaited().is_empty() && cx.replica.is_state_usable() && !self.repairs.blocks_apply() {
             return Some(StateTask::LoadValues(cx.replica.awaited().to_vec()));
         }
-        self.sending.next_state_task(cx).or_else(|| self.repairs.next_task()).or_else(|| self.scrubbing.next_task(cx))
+        if !self.sending.is_frozen()
+            && let Some(rewrite) = self.resync.next_task(cx)
+        {
+            return Some(rewrite);
+        }
+        self.sending
+            .next_state_task(cx, self.state_writes.is_shrinking)
+            .or_else(|| self.repairs.next_task())
+            .or_else(|| self.scrubbing.next_task(cx))
     }
 
     fn begin(&mut self, task: Task) {
@@ -578,7 +653,12 @@ impl Scheduler {
     /// Continues with another replica. Only what is known about the peers stays.
     fn renew(&mut self, found: Restart, machine: Machine) {
         let node_memory = std::mem::take(&mut self.node_memory);
-        *self = Scheduler { node_memory, ..Scheduler::with_context(self.cx.successor(found, machine)) };
+        let mut next = self.cx.successor(found, machine);
+        // A state that was dropped for its space must not come back.
+        if self.resync.is_corrupt() {
+            next.replica.raft_mut().replay_log_of(self.cx.raft());
+        }
+        *self = Scheduler { node_memory, ..Scheduler::with_context(next) };
     }
 }
 
@@ -626,6 +706,12 @@ impl Scheduler {
         self.cx.persisted
     }
 
+    /// The rules by which this replica would choose expired jobs as a leader.
+    #[must_use]
+    pub fn retention_rules(&self) -> &JobSettings {
+        &self.cx.retention_rules
+    }
+
     /// What the replica will handle in the next run, beside requests.
     #[must_use]
     pub fn inputs(&self) -> &[Input] {
@@ -648,7 +734,8 @@ impl Scheduler {
             corrupt_records: self.repairs.len(),
             repaired_records: self.repairs.repaired,
             is_corrupt: self.resync.is_corrupt(),
-            lacks_room_for: self.receiving.lacks_room_for(),
+            is_held_up: self.receiving.is_active() || self.floor.is_declining(&self.cx),
+            lacks_room_for: self.receiving.lacks_room_for(&self.cx),
             stuck_follower: self.sending.stuck_follower(&self.cx),
         }
     }

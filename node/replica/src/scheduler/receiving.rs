@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_raft::{Chunk, SnapshotId, SnapshotMeta};
-use raftdeck_shared::wire::MB;
+use raftdeck_raft::{Chunk, Index, SnapshotId, SnapshotMeta};
+use raftdeck_shared::wire::{DiskSpace, MB};
 use tracing::{info, warn};
 
-use super::context::Context;
+use super::{context::Context, space::Turn};
 use crate::{
     group::{Input, Machine},
     storage::{
@@ -15,17 +15,17 @@ use crate::{
     },
 };
 
-/// The pause before a follower without room for a snapshot looks at its free space again.
-const RETRY_MS: u64 = 2_000;
+/// A transfer that has stood still for so many election timeouts lets another group have its turn.
+const STALLED_TIMEOUTS: u64 = 4;
 
-/// A follower that has had no offer for so long no longer needs the room.
-const FORGOTTEN_MS: u64 = 30_000;
+/// The free space is measured anew within this time.
+const MEASURED_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
     tasks: VecDeque<FileTask>,
     installation: Option<Installation>,
-    shortage: Option<Shortage>,
+    transfer: Option<Transfer>,
 }
 
 #[derive(Debug)]
@@ -34,21 +34,44 @@ enum Installation {
     Verified { meta: SnapshotMeta, machine: Box<Machine>, is_set_aside: bool },
 }
 
-/// A snapshot that does not fit on the disk.
 #[derive(Debug)]
-struct Shortage {
-    id: SnapshotId,
-    bytes: u64,
-    /// It would fit in the place of the old state database.
-    fits_instead: bool,
-    since_ms: u64,
-    is_refused: bool,
+struct Transfer {
+    meta: SnapshotMeta,
+    stored: u64,
+    /// The size of the state database that it will replace.
+    state_bytes: u64,
+    /// When the core was let ask for the next chunk; `None` while it waits for that.
+    asked_ms: Option<u64>,
+    turn: Option<Turn>,
+    /// Since when the rest does not fit on the disk.
+    short_since_ms: Option<u64>,
+}
+
+impl Transfer {
+    fn missing_bytes(&self) -> u64 {
+        self.meta.bytes - self.stored
+    }
+
+    /// Lets the next chunk come if all the rest has room, and no other group is taking that room.
+    fn admit(&mut self, cx: &mut Context) {
+        let Some(turn) = self.turn.take().or_else(|| Turn::take(cx, self.meta.bytes)) else { return };
+        if self.missing_bytes() == 0 || cx.disk.has_room_for(self.missing_bytes()) {
+            self.turn = Some(turn);
+            self.short_since_ms = None;
+            self.asked_ms = Some(cx.now_ms);
+            cx.inputs.push(Input::ChunkStored(self.meta.id(), self.stored));
+        } else if self.short_since_ms.is_none() {
+            warn!("no disk space to receive a snapshot of {} MB: {}", self.meta.bytes / MB, cx.disk);
+            self.short_since_ms = Some(cx.now_ms);
+        }
+    }
 }
 
 impl Receiving {
     pub(super) fn offered(&mut self, meta: SnapshotMeta) {
         // What waits belongs to an earlier snapshot. On a disk that hangs, it would pile up.
         self.tasks.clear();
+        self.transfer = None;
         self.tasks.push_back(FileTask::Begin(meta));
     }
 
@@ -67,34 +90,36 @@ impl Receiving {
     }
 
     /// `stored` bytes of the snapshot are there from an earlier transfer.
-    pub(super) fn begun(&mut self, cx: &mut Context, meta: &SnapshotMeta, stored: u64, state_bytes: u64) {
-        let id = meta.id();
-        let needed_bytes = (meta.bytes - stored).saturating_add(cx.disk.limit_bytes / 2);
-        if cx.disk.free_bytes >= needed_bytes {
-            if stored > 0 {
-                info!("receiving the snapshot as of {}: continues at byte {stored}", id.index);
-            }
-            self.shortage = None;
-            return cx.inputs.push(Input::ChunkStored(id, stored));
+    pub(super) fn begun(&mut self, cx: &mut Context, meta: SnapshotMeta, stored: u64, state_bytes: u64) {
+        if stored > 0 {
+            info!("receiving the snapshot as of {}: continues at byte {stored}", meta.start.index);
         }
-        if self.shortage.is_none() {
-            warn!("no disk space to receive a snapshot of {} MB: {}", meta.bytes / MB, cx.disk);
-        }
-        let fits_instead = cx.disk.free_bytes + state_bytes >= needed_bytes;
-        self.shortage = Some(Shortage { id, bytes: meta.bytes, fits_instead, since_ms: cx.now_ms, is_refused: false });
+        self.transfer
+            .insert(Transfer { meta, stored, state_bytes, asked_ms: None, turn: None, short_since_ms: None })
+            .admit(cx);
     }
 
-    /// Lets the leader offer a snapshot again for which there was no room.
-    pub(super) fn expire(&mut self, cx: &mut Context) {
-        let Some(shortage) = &mut self.shortage else { return };
-        let waited_ms = cx.now_ms - shortage.since_ms;
-        // Another leader may still have had the entries.
-        let is_over = waited_ms >= FORGOTTEN_MS || cx.raft().commit() >= shortage.id.index;
-        if (is_over || waited_ms >= RETRY_MS) && !std::mem::replace(&mut shortage.is_refused, true) {
-            cx.inputs.push(Input::SnapshotRefused(shortage.id));
+    pub(super) fn stored(&mut self, cx: &mut Context, id: SnapshotId, stored: u64) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.meta.id() == id) {
+            transfer.stored = stored;
+            transfer.asked_ms = None;
+            transfer.admit(cx);
         }
-        if is_over {
-            self.shortage = None;
+    }
+
+    pub(super) fn supervise(&mut self, cx: &mut Context) {
+        let (Some(transfer), None) = (&mut self.transfer, &self.installation) else { return };
+        // Another leader may still have had the entries.
+        if cx.raft().commit() >= transfer.meta.start.index && !cx.raft().lacks_state() {
+            cx.replica.raft_mut().snapshot_refused(transfer.meta.id());
+            self.tasks = [FileTask::Discard].into();
+            self.transfer = None;
+            return;
+        }
+        match transfer.asked_ms {
+            None => transfer.admit(cx),
+            Some(asked_ms) if cx.now_ms - asked_ms >= STALLED_TIMEOUTS * cx.election_ms() => transfer.turn = None,
+            Some(_) => {}
         }
     }
 
@@ -102,6 +127,7 @@ impl Receiving {
         if machine.is_none() {
             warn!("the received snapshot as of {} is damaged; requesting it again", meta.start.index);
             cx.inputs.push(Input::SnapshotRefused(meta.id()));
+            self.transfer = None;
         }
         self.installation = machine.map(|machine| Installation::Verified { meta, machine, is_set_aside: false });
     }
@@ -120,6 +146,7 @@ impl Receiving {
             unreachable!("a snapshot was installed that was not verified");
         };
         info!("installed a snapshot as of {}: {} bytes", meta.start.index, meta.bytes);
+        self.transfer = None;
         cx.persisted = meta.start.index;
         cx.inputs.push(Input::SnapshotInstalled(meta, machine));
     }
@@ -128,13 +155,26 @@ impl Receiving {
         self.installation.is_some()
     }
 
-    pub(super) fn lacks_room_for(&self) -> Option<u64> {
-        self.shortage.as_ref().map(|shortage| shortage.bytes)
+    pub(super) fn lacks_room_for(&self, cx: &Context) -> Option<u64> {
+        let transfer = self.transfer.as_ref()?;
+        (cx.now_ms - transfer.short_since_ms? >= MEASURED_MS).then_some(transfer.meta.bytes)
     }
 
-    /// Whether the snapshot fits only if the replica that it will replace is deleted first.
-    pub(super) fn needs_own_space(&self) -> bool {
-        self.shortage.as_ref().is_some_and(|shortage| shortage.fits_instead)
+    pub(super) fn is_active(&self) -> bool {
+        self.transfer.is_some()
+    }
+
+    /// Whether the snapshot fits only in the place of the state, and that may be dropped.
+    pub(super) fn needs_own_space(&self, cx: &Context) -> bool {
+        let Some(transfer) = &self.transfer else { return false };
+        let raft = cx.raft();
+        let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + transfer.state_bytes, ..cx.disk };
+        self.lacks_room_for(cx).is_some()
+            && without_state.has_room_for(transfer.missing_bytes())
+            && cx.persisted > Index(0)
+            && raft.may_drop_state()
+            && raft.in_touch()
+            && !raft.is_superseded()
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_jobs::{ClaimedJob, Lease, Op, Release, Snooze};
+use raftdeck_jobs::{ClaimedJob, Lease, Op, Release};
 use raftdeck_raft::NodeId;
 use tracing::{info, warn};
 
@@ -40,7 +40,7 @@ const UNREADABLE_DELAY_MS: u64 = 5_000;
 /// The operation that ends the leases of claimed jobs whose payloads are corrupt. It costs them no attempt.
 pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
     let leases = jobs.into_iter().map(|job| Lease { job: job.id, token: job.token }).collect();
-    Op::Snooze(Snooze { release: Release { leases }, delay_ms: UNREADABLE_DELAY_MS })
+    Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS })
 }
 
 #[derive(Debug, Default)]

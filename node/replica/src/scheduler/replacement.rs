@@ -1,6 +1,7 @@
 //! The steps that replace a replica, one after the other. A crash between any two leaves files from which the node starts.
 //!
-//! The log is deleted before the state: that marks the replica as damaged, so it does not vote until it is refilled.
+//! A replica that loses only its state keeps its log and its vote. Otherwise the log is deleted first: that marks the replica as damaged,
+//! so it does not vote until it is refilled.
 
 use std::collections::VecDeque;
 
@@ -29,8 +30,12 @@ pub(super) enum Reason {
     Rebuild(StorageError),
     /// Its state database is corrupt, and the leader has granted a resync.
     Corrupt,
-    /// It is outdated and takes the space of the snapshot, and the leader has granted a resync.
+    /// Its state database can be written again, but lacks the changes of the write that has failed.
+    Rewritten,
+    /// It is outdated and takes the space of the snapshot.
     NoRoom,
+    /// It has lost its state, and its leader can only refill an empty log.
+    OlderLeader,
     /// An operator continues the group from this node.
     Recover(Ticket, Box<(Order, Lineage)>),
 }
@@ -82,13 +87,21 @@ impl Replacement {
                 warn!("{error}; at the next start, the state database is rebuilt from the log");
                 plan.steps.extend([move_aside(u64::MAX), Task::State(StateTask::Exit(error))]);
             }
+            Reason::Rewritten => {
+                let error =
+                    StorageError::Damaged("the state database was rewritten, and the node must start from it".into());
+                plan.steps.push_back(Task::State(StateTask::Exit(error)));
+            }
             Reason::Corrupt => {
                 warn!("the corrupt state database is given up, and this replica will resync from the leader");
-                plan.steps.extend([delete_log, move_aside(cx.spare_disk_bytes()), clear]);
+                plan.steps.extend([move_aside(cx.spare_disk_bytes()), clear]);
+                plan.next = Some(without_state(cx));
             }
+            Reason::OlderLeader => plan.steps.extend([delete_log, clear]),
             Reason::NoRoom => {
-                warn!("this outdated replica is deleted to make room for the snapshot that replaces it");
-                plan.steps.extend([delete_log, clear]);
+                warn!("this outdated state is deleted to make room for the snapshot that replaces it");
+                plan.steps.push_back(clear);
+                plan.next = Some(without_state(cx));
             }
             Reason::Recover(ticket, request) => {
                 let (order, lineage) = *request;
@@ -142,4 +155,9 @@ impl Replacement {
         }
         self.next
     }
+}
+
+/// The writes in flight end before the first step, and the replica makes no more.
+fn without_state(cx: &Context) -> (Restart, Machine) {
+    (cx.raft().without_state(), new_machine(cx.settings.group))
 }

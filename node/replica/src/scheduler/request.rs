@@ -8,7 +8,7 @@ use raftdeck_placement::Lineage;
 use raftdeck_raft::{Index, NodeId};
 
 use crate::{
-    group::{Applied, Change, Op, Refused, Reply, recovery::Order},
+    group::{Applied, Call, Change, Op, Refused, Reply, recovery::Order},
     storage::{Record, recovery::Kept, sealed::Sealed},
 };
 
@@ -57,6 +57,11 @@ impl<O: Into<Op>> Proposal<O> {
     /// An operation without a session or a user.
     pub fn of(op: O) -> Proposal<O> {
         Proposal { op, session: None, wait: None, user: None, audit: None }
+    }
+
+    pub fn into_call(self) -> Call {
+        let Proposal { op, session, wait: _, user, audit } = self;
+        Call { op: op.into(), session, user, audit }
     }
 }
 

@@ -1,9 +1,7 @@
-//! A *resync*: a follower gives up its replica, and is refilled by its leader. It cannot vote meanwhile.
+//! A *resync*: a follower gives up a state database that is corrupt beyond single records, and gets a snapshot. It votes meanwhile, but stores
+//! no entries. If it gets no consent, it rewrites the database, which may leave only single records to repair.
 //!
-//! That is the last resort, for a state database that is corrupt beyond single records, or that takes the disk space which the
-//! snapshot needs.
-//!
-//! Invariant: a node never gives up a replica that the quorum needs. It cannot judge that itself, because two nodes might decide
+//! Invariant: a node never gives up a state that the quorum needs. It cannot judge that itself, because two nodes might decide
 //! at the same time. So it asks its leader, which counts a follower as lost from the moment that it has agreed. A grant holds
 //! only in its term and for a short time, and the follower stops answering at once when it uses one.
 
@@ -12,15 +10,19 @@ use std::collections::BTreeMap;
 use raftdeck_raft::{Index, NodeId, Term};
 use tracing::{debug, info, warn};
 
-use super::{context::Context, message::Message, replacement::Reason};
-use crate::storage::{Record, StorageError};
+use super::{context::Context, message::Message, replacement::Reason, sending::Sending};
+use crate::storage::{Record, StorageError, tasks::StateTask};
 
 /// A follower asks again after so many election timeouts, and a grant for the earlier request is void then.
 const ASK_EVERY: u64 = 2;
 
-/// For so many election timeouts after a grant, the leader counts that follower as lost. By then it is silent or says that it is
-/// damaged, or it has not used the grant.
+/// For so many election timeouts after a grant, the leader counts that follower as lost. By then it is silent or asks for a
+/// snapshot, or it has not used the grant.
 const COUNTS_AS_LOST: u64 = 4 * ASK_EVERY;
+
+/// A node waits for consent for so many election timeouts before it rewrites its database, and pauses so long before it tries again.
+const REWRITE_AFTER: u64 = 4 * ASK_EVERY;
+const REWRITE_EVERY_MS: u64 = 600_000;
 
 /// The side of the follower.
 #[derive(Debug, Default)]
@@ -32,6 +34,8 @@ pub(super) struct Resync {
     asked_ms: Option<u64>,
     /// The term of the leader that has granted the last request.
     granted_in: Option<Term>,
+    rewrite_at_ms: Option<u64>,
+    has_tried_rewrite: bool,
 }
 
 impl Resync {
@@ -63,6 +67,27 @@ impl Resync {
         if cx.replica.is_state_usable() { None } else { self.corruption.take().map(Reason::Rebuild) }
     }
 
+    pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
+        self.corruption.as_ref()?;
+        if cx.now_ms < *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER * cx.election_ms()) {
+            return None;
+        }
+        // To list all jobs takes long, so only a second attempt does.
+        let mut live = Vec::new();
+        if self.has_tried_rewrite && cx.replica.is_state_usable() {
+            live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
+        }
+        if std::mem::replace(&mut self.has_tried_rewrite, true) {
+            self.rewrite_at_ms = Some(cx.now_ms + REWRITE_EVERY_MS);
+        }
+        Some(StateTask::Rewrite { bytes_max: cx.spare_disk_bytes(), live })
+    }
+
+    pub(super) fn rewritten(&mut self) {
+        info!("rewrote the corrupt state database; records that it has lost are repaired from the peers");
+        self.corruption = None;
+    }
+
     pub(super) fn granted(&mut self, term: Term, asked_ms: u64) {
         if self.asked_ms == Some(asked_ms) {
             self.granted_in = Some(term);
@@ -70,9 +95,9 @@ impl Resync {
     }
 
     /// Asks the leader, if this replica needs a resync. Returns why it is to be replaced now, if the leader has agreed.
-    pub(super) fn ask_leader(&mut self, cx: &mut Context, needs_own_space: bool) -> Option<Reason> {
+    pub(super) fn ask_leader(&mut self, cx: &mut Context) -> Option<Reason> {
         let granted_in = self.granted_in.take();
-        if !self.is_corrupt() && !needs_own_space {
+        if !self.is_corrupt() {
             return None;
         }
         if cx.leads() || cx.raft().is_superseded() {
@@ -84,8 +109,7 @@ impl Resync {
             cx.send(leader, &Message::ResyncWanted { asked_ms: cx.now_ms });
             return None;
         }
-        let reason = if needs_own_space { Reason::NoRoom } else { Reason::Corrupt };
-        (granted_in == Some(cx.raft().term())).then_some(reason)
+        (granted_in == Some(cx.raft().term())).then_some(Reason::Corrupt)
     }
 }
 
@@ -100,7 +124,7 @@ pub(super) struct Grants {
 impl Grants {
     /// A request is granted when it is repeated, if a majority without this follower has stored what was committed at the request
     /// before. So a node that answers heartbeats with a disk that hangs does not count.
-    pub(super) fn wanted(&mut self, cx: &mut Context, follower: NodeId, asked_ms: u64) {
+    pub(super) fn wanted(&mut self, cx: &mut Context, sending: &mut Sending, follower: NodeId, asked_ms: u64) {
         let raft = cx.raft();
         let is_settled = raft.log().term_at(raft.commit()) == Some(raft.term())
             && raft.log().membership_index() <= raft.commit()
@@ -115,12 +139,18 @@ impl Grants {
             if node == raft.id() {
                 return raft.log().durable() >= committed;
             }
-            cx.live_followers().any(|(other, view)| other == node && !view.damaged && view.matched >= committed)
+            cx.live_followers().any(|(other, view)| {
+                other == node && !view.damaged && !view.needs_snapshot && view.matched >= committed
+            })
         };
         let is_lost =
             |node: NodeId| node == follower || self.granted_ms.get(&node).is_some_and(|at_ms| is_recent(*at_ms));
         if !raft.membership().majority_of(|node| !is_lost(node) && has_history(node)) {
             return debug!("{follower} must keep its replica: there is no healthy majority without it");
+        }
+        // Otherwise the follower may have the only good copy of a record.
+        if !sending.check_database(cx, COUNTS_AS_LOST * cx.election_ms()) {
+            return;
         }
         info!("{follower} may give up its replica and resync");
         self.granted_ms.insert(follower, cx.now_ms);

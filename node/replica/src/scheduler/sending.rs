@@ -4,23 +4,23 @@
 //! and no client does. It is given up when:
 //!
 //! - the write-ahead log would take the disk space that clients need;
-//! - the Raft log has reached its bound, and is compacted past the snapshot;
-//! - no follower has asked for a chunk for a while.
+//! - the archive of the Raft log has reached its bound, and no longer continues the snapshot;
+//! - no follower has asked for a chunk for a while. Its offer ends with it.
 //!
 //! A follower that has not used its snapshot gets the next one after a pause, or as soon as it shows that its disk works again.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
-use raftdeck_raft::{Chunk, Index, NodeId, SnapshotId};
+use raftdeck_raft::{Chunk, Index, LogStart, NodeId, SnapshotId, SnapshotMeta};
 use raftdeck_shared::wire::MB;
 use tracing::{debug, info, warn};
 
 use super::{context::Context, request::Answer};
 use crate::{
-    group::{Input, LogHold, Refused, Ticket},
+    group::{Full, Input, LogHold, Refused, Ticket},
     storage::{
         StorageError,
         sealed::Sealed,
@@ -40,21 +40,24 @@ const RETRY_FACTOR: u64 = 20;
 /// How long a backup and a snapshot wait for each other. Then the backup is given up, because its caller can ask another node.
 const BACKUP_WAIT_MS: u64 = UNUSED_MS + 5_000;
 
+/// A disk that is read more slowly hangs.
+const SEALED_BYTES_PER_MS_MIN: u64 = 1_000;
+
 /// Maximum of the requests for chunks that wait. A follower whose request is dropped asks again.
 const READS_MAX: usize = 64;
 
 /// The write-ahead log reaches this size without any snapshot.
 const USUAL_WAL_BYTES: u64 = 4 << 20;
 
-/// Claims wait for the checkpoint after a thaw, so a leader with followers keeps it to a few seconds.
+/// Claims wait for the checkpoint after a thaw, so a leader with followers keeps it to this, unless the snapshot is so large that it needs more.
 const LEADER_WAL_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     frozen: Option<Frozen>,
     must_thaw: bool,
-    /// The core has asked for a snapshot, and has not got one yet.
-    is_snapshot_wanted: bool,
+    /// The core has asked for a snapshot as of this entry or a later one, and has not got one yet.
+    wanted: Option<Index>,
     /// A backup that waits for the database, and since when.
     backup: Option<(Ticket, u64)>,
     reads: VecDeque<FileTask>,
@@ -64,8 +67,11 @@ pub(super) struct Sending {
     given_up: BTreeSet<NodeId>,
     /// When the followers that were served may get the next snapshot.
     retry_at_ms: u64,
-    /// The followers that have needed a snapshot, until they have also caught up with the log behind it.
-    catching_up: BTreeSet<NodeId>,
+    /// The followers that have read a snapshot as of this entry, until they have also caught up with the log behind it.
+    catching_up: BTreeMap<NodeId, Index>,
+    pause_ms: u64,
+    /// When a seal has last found every record intact.
+    sealed_ms: Option<u64>,
     snapshot_bytes: u64,
 }
 
@@ -73,7 +79,7 @@ pub(super) struct Sending {
 struct Frozen {
     /// The caller of a backup; `None` for a snapshot.
     backup: Option<Ticket>,
-    index: Index,
+    start: LogStart,
     phase: Phase,
     /// When it was frozen, sealed, or last read.
     used_ms: u64,
@@ -89,8 +95,7 @@ enum Phase {
 
 /// The followers that answer, and need entries that the log no longer has.
 fn lagging(cx: &Context) -> impl Iterator<Item = NodeId> {
-    let start = cx.raft().log().start().index;
-    cx.live_followers().filter(move |(_, view)| view.next <= start).map(|(node, _)| node)
+    cx.live_followers().filter(|(_, view)| view.needs_snapshot).map(|(node, _)| node)
 }
 
 impl Sending {
@@ -102,9 +107,18 @@ impl Sending {
         Ok(())
     }
 
+    /// Whether the database was found intact within this time. If not, it is checked now, as for a backup that nobody takes.
+    pub(super) fn check_database(&mut self, cx: &Context, within_ms: u64) -> bool {
+        let is_intact = self.sealed_ms.is_some_and(|at_ms| cx.now_ms - at_ms < within_ms);
+        if !is_intact && self.frozen.is_none() {
+            self.backup.get_or_insert((Ticket::OWN, cx.now_ms));
+        }
+        is_intact
+    }
+
     /// The core has no snapshot that its log continues.
-    pub(super) fn snapshot_wanted(&mut self) {
-        self.is_snapshot_wanted = true;
+    pub(super) fn snapshot_wanted(&mut self, at_least: Index) {
+        self.wanted = Some(at_least);
         self.given_up.clone_from(&self.served);
         if self.snapshot().is_some() {
             self.thaw();
@@ -117,7 +131,8 @@ impl Sending {
         self.given_up.remove(&follower);
     }
 
-    pub(super) fn next_state_task(&mut self, cx: &Context) -> Option<StateTask> {
+    /// A snapshot is not repeated while the database `is_shrinking`: the last may have been too large.
+    pub(super) fn next_state_task(&mut self, cx: &Context, is_shrinking: bool) -> Option<StateTask> {
         if std::mem::take(&mut self.must_thaw) {
             return Some(StateTask::Thaw);
         }
@@ -125,11 +140,13 @@ impl Sending {
             return None;
         }
         let backup = self.backup.take().map(|(ticket, _)| ticket);
-        let is_due = |follower| !self.served.contains(&follower) || cx.now_ms >= self.retry_at_ms;
-        if backup.is_none() && !(self.is_snapshot_wanted && lagging(cx).any(is_due)) {
+        let is_due = |follower| !self.served.contains(&follower) || (cx.now_ms >= self.retry_at_ms && !is_shrinking);
+        if backup.is_none() && !(self.wanted.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due)) {
             return None;
         }
-        self.frozen = Some(Frozen { backup, index: cx.persisted, phase: Phase::Freezing, used_ms: cx.now_ms });
+        // Only a backup can meet a replica without its state, and it does not need this.
+        let start = cx.raft().log().start_at(cx.persisted).unwrap_or_default();
+        self.frozen = Some(Frozen { backup, start, phase: Phase::Freezing, used_ms: cx.now_ms });
         Some(StateTask::Freeze)
     }
 
@@ -155,15 +172,16 @@ impl Sending {
         // The hash of a file that was thawed meanwhile may be that of half a checkpoint.
         let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.phase == Phase::Sealing) else { return };
         let took_ms = cx.now_ms - std::mem::replace(&mut frozen.used_ms, cx.now_ms);
+        self.sealed_ms = Some(cx.now_ms);
         frozen.phase = Phase::Sealed(Arc::clone(&sealed));
         if let Some(ticket) = frozen.backup {
             return cx.respond(ticket, Ok(Answer::Backup(sealed)));
         }
+        let meta = SnapshotMeta { start: frozen.start.clone(), bytes: sealed.bytes, checksum: sealed.id.checksum };
         info!("made a snapshot as of {}: {} bytes in {took_ms} ms", sealed.id.index, sealed.bytes);
-        self.is_snapshot_wanted = false;
-        self.catching_up.extend(lagging(cx));
+        self.wanted = None;
         self.pause(cx, took_ms);
-        cx.inputs.push(Input::SnapshotTaken(sealed.id, sealed.bytes));
+        cx.inputs.push(Input::SnapshotTaken(meta));
     }
 
     /// Returns whether a follower waits for the snapshot that has failed.
@@ -175,13 +193,14 @@ impl Sending {
 
     pub(super) fn chunk_wanted(&mut self, cx: &mut Context, to: NodeId, id: SnapshotId, offset: u64) {
         let Some(sealed) = self.snapshot().filter(|sealed| sealed.id == id).cloned() else {
-            // The database was thawed because nobody asked. This follower can store a snapshot now.
-            self.has_answered(to);
             return cx.inputs.push(Input::SnapshotLost(id));
         };
         if let Some(frozen) = &mut self.frozen {
             frozen.used_ms = cx.now_ms;
         }
+        self.catching_up.insert(to, id.index);
+        // After its last chunk, the follower needs time to check the whole.
+        self.retry_at_ms = cx.now_ms + self.pause_ms;
         if self.reads.len() < READS_MAX {
             self.reads.push_back(FileTask::ReadChunk { to, sealed, offset });
         }
@@ -205,11 +224,11 @@ impl Sending {
         let is_low_anyway = cx.disk.free_bytes + wal_bytes < cx.disk.limit_bytes;
         let mut room = if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() }.max(USUAL_WAL_BYTES);
         if cx.raft().followers().next().is_some() {
-            room = room.min(LEADER_WAL_BYTES_MAX);
+            room = room.min(LEADER_WAL_BYTES_MAX.max(2 * self.snapshot_bytes));
         }
         if self.frozen.is_some() && wal_bytes > room {
             let why = format!("no room for the {} MB that were written meanwhile: {}", wal_bytes / MB, cx.disk);
-            self.give_up(cx, Refused::Full(why));
+            self.give_up(cx, Refused::Full(Full::BackupSpace(why)));
         }
     }
 
@@ -221,30 +240,48 @@ impl Sending {
                 Err(Refused::AskAgain("its state database is busy with a snapshot, or its disk hangs".into())),
             );
         }
-        let is_behind =
-            |node: &NodeId| cx.raft().followers().any(|(other, view)| other == *node && view.matched < cx.persisted);
-        self.catching_up.retain(is_behind);
+        self.release_waiting_backup(cx);
+        let is_behind = |node: &NodeId| {
+            cx.raft()
+                .followers()
+                .any(|(other, view)| other == *node && (view.needs_snapshot || view.matched < cx.persisted))
+        };
+        self.catching_up.retain(|node, _| is_behind(node));
         self.served.retain(is_behind);
         self.given_up.retain(is_behind);
 
         let Some(Frozen { backup, phase: Phase::Sealed(sealed), used_ms, .. }) = &self.frozen else { return };
-        let start = cx.raft().log().start().index;
         if backup.is_some() {
             if Arc::strong_count(sealed) == 1 {
                 self.thaw();
             } else if cx.now_ms - used_ms >= BACKUP_WAIT_MS && lagging(cx).any(|node| !self.served.contains(&node)) {
                 self.give_up(cx, Refused::AskAgain("a follower needs a snapshot".into()));
             }
-        } else if sealed.id.index < start || cx.raft().followers().all(|(_, view)| view.next > start) {
-            debug!("the snapshot as of {} is of no use any more", sealed.id.index);
+        } else if sealed.id.index < cx.raft().log().archive().after() {
+            self.give_up(cx, Refused::NotNow("more entries have arrived meanwhile than the log may keep".into()));
+        } else if cx.now_ms - used_ms >= UNUSED_MS || cx.raft().followers().all(|(_, view)| !view.needs_snapshot) {
+            debug!("no follower reads the snapshot as of {}", sealed.id.index);
+            self.retry_at_ms = self.retry_at_ms.max(cx.now_ms + RETRY_MS);
             cx.inputs.push(Input::SnapshotLost(sealed.id));
             self.thaw();
-        } else if cx.now_ms - used_ms >= UNUSED_MS {
-            // The core goes on offering the snapshot. That costs nothing, and a follower may be installing it.
-            debug!("no follower reads the snapshot as of {}", sealed.id.index);
-            self.given_up.clone_from(&self.served);
-            self.thaw();
         }
+    }
+
+    /// Lets the caller of a backup ask another node if this disk hangs. The work goes on, and its result is dropped.
+    fn release_waiting_backup(&mut self, cx: &mut Context) {
+        let Some(Frozen { backup: Some(ticket), phase, used_ms, .. }) = &mut self.frozen else { return };
+        let limit_ms = match phase {
+            Phase::Freezing => BACKUP_WAIT_MS,
+            Phase::Unsealed | Phase::Sealing => BACKUP_WAIT_MS + self.snapshot_bytes / SEALED_BYTES_PER_MS_MIN,
+            Phase::Sealed(_) => return,
+        };
+        if cx.now_ms - *used_ms >= limit_ms {
+            cx.respond(std::mem::replace(ticket, Ticket::OWN), Err(Refused::AskAgain("its disk hangs".into())));
+        }
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.frozen.is_some()
     }
 
     /// A snapshot of the leader has replaced the file.
@@ -254,13 +291,10 @@ impl Sending {
 
     /// What the log keeps for the followers that depend on a snapshot.
     pub(super) fn log_hold(&self, cx: &Context) -> LogHold {
-        let start = cx.raft().log().start().index;
-        let mut after = self.frozen.as_ref().filter(|frozen| frozen.backup.is_none()).map(|frozen| frozen.index);
-        if !self.catching_up.is_empty() {
-            let followers =
-                cx.live_followers().filter(|(node, view)| self.catching_up.contains(node) && view.matched >= start);
-            after = followers.map(|(_, view)| view.matched).chain(after).min();
-        }
+        let frozen = self.frozen.as_ref().filter(|frozen| frozen.backup.is_none()).map(|frozen| frozen.start.index);
+        let followers =
+            cx.live_followers().filter_map(|(node, view)| Some(view.matched.max(*self.catching_up.get(&node)?)));
+        let after = followers.chain(frozen).filter(|index| *index >= cx.raft().log().archive().after()).min();
         let is_in_use = after.is_some() || !self.catching_up.is_empty();
         LogHold {
             after,
@@ -295,7 +329,8 @@ impl Sending {
 
     fn pause(&mut self, cx: &Context, took_ms: u64) {
         self.served.extend(lagging(cx));
-        self.retry_at_ms = cx.now_ms + RETRY_MS.max(RETRY_FACTOR * took_ms);
+        self.pause_ms = RETRY_MS.max(RETRY_FACTOR * took_ms);
+        self.retry_at_ms = cx.now_ms + self.pause_ms;
     }
 
     fn thaw(&mut self) -> Option<Frozen> {

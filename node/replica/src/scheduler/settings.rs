@@ -1,10 +1,13 @@
-//! What a host tells a scheduler once.
+//! What a host tells a scheduler at its start.
 
 use raftdeck_placement::Steward;
 use raftdeck_raft::{Config, GroupId};
 
-use super::budget::Budget;
-use crate::group::{Guard, Retention};
+use super::{budget::Budget, space::SnapshotGate};
+use crate::{
+    config::ConfigSources,
+    group::{Guard, Retention},
+};
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -14,7 +17,10 @@ pub struct Settings {
     pub tick_ms: u64,
     pub retention: Retention,
     pub guard: Guard,
+    /// Without it, finished jobs are kept by the default settings.
+    pub config: Option<ConfigSources>,
     pub budget: Budget,
+    pub snapshot_gate: SnapshotGate,
     pub pacing: Pacing,
 }
 

@@ -3,9 +3,11 @@
 //! A write finds some jobs in flight, which the next one must write again as finished. That *churn* is a cost of every write, so
 //! the more there is, the fewer writes are made.
 
+use std::sync::Arc;
+
 use raftdeck_raft::Index;
 
-use super::context::Context;
+use super::{context::Context, retention::REPEAT_AFTER_MS};
 use crate::{
     group::{Changes, Input},
     storage::tasks::StateTask,
@@ -37,6 +39,9 @@ pub(super) struct StateWrites {
     /// Whether the disk was low at the last write.
     was_disk_low: bool,
     was_last_task: bool,
+    pub(super) has_stuck_follower: bool,
+    /// The last write has left jobs to delete, or pages to return.
+    pub(super) is_shrinking: bool,
 }
 
 impl StateWrites {
@@ -58,15 +63,30 @@ impl StateWrites {
         self.begun_ms = cx.now_ms;
         self.churn_jobs = changes.as_deref().map_or(0, |(changes, _)| churn_jobs(changes));
         // Retention goes by log time, so without an entry no further job is to be deleted. A low disk gets all free pages back.
-        let is_disk_low = cx.disk.is_low();
+        // Free pages are part of a snapshot, so that also goes for a follower that may lack room for one.
+        let is_disk_low = cx.disk.is_low() || self.has_stuck_follower;
         let may_delete = !self.has_begun || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
         self.has_begun = true;
         self.was_disk_low = is_disk_low;
-        (changes.is_some() || may_delete).then_some(StateTask::Write { changes, is_disk_low })
+        (changes.is_some() || may_delete).then(|| StateTask::Write {
+            changes,
+            is_disk_low,
+            rules: Arc::clone(&cx.retention_rules),
+            finds_expired: cx.leads_with_all_entries(),
+        })
     }
 
-    pub(super) fn written(&mut self, cx: &mut Context, changes: Option<&Changes>, has_more: bool) {
-        self.continue_at_ms = has_more.then_some(cx.now_ms + DELETION_PAUSE_MS);
+    pub(super) fn written(
+        &mut self,
+        cx: &mut Context,
+        changes: Option<&Changes>,
+        has_more: bool,
+        has_expired_jobs: bool,
+    ) {
+        self.is_shrinking = has_more;
+        // The entry that deletes expired jobs may be lost, and an idle group would then not look again.
+        let pause_ms = if has_more { DELETION_PAUSE_MS } else { REPEAT_AFTER_MS };
+        self.continue_at_ms = (has_more || has_expired_jobs).then_some(cx.now_ms + pause_ms);
         if let Some(changes) = changes {
             assert!(Index(changes.applied) > cx.persisted, "a write has taken the state database back");
             cx.replica.persisted(changes);

@@ -241,7 +241,11 @@ fn read_database(
     Ok(())
 }
 
-fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
+/// Reads the header of the next group.
+///
+/// # Errors
+/// See [`BackupError`].
+pub fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
     let mut start = Vec::new();
     file.by_ref().take(MAGIC.len() as u64 + 9).read_to_end(&mut start)?;
     let rest = start.strip_prefix(MAGIC).ok_or(BackupError::Foreign)?;

@@ -1,17 +1,15 @@
-//! Deletes finished jobs in small steps: those that are older, or more, than the node keeps, and those that were purged.
+//! Deletes finished jobs in small steps: those that are older, or more, than the cluster keeps, and those that were purged.
 //!
 //! Jobs finish in the order of the log, and log time never goes back. The table `finish_order` has them in this order, with
 //! what the sums of deleted jobs need, so a step finds the next jobs without a search and without their records. A purge
 //! stays in the table `purges` until it has seen all jobs that finished before it; reads leave out its jobs until then.
 //!
-//! A purge with an empty name of a queue is a [`Trim`]. The general rule executes it.
-//!
-//! Each node deletes by itself, by the rules of `retention`. Nodes need not agree on when a job is deleted: no
-//! reply of the state machine depends on the records of finished jobs.
+//! The leader finds the [`expired`] jobs by the rules of `retention`, and every replica deletes them once the log says so. Only while
+//! the log has older members does each node delete by itself. A purge with an empty name of a queue is the [`Trim`] of such a log.
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{FinishedJobs, Job, JobId, JobState, Kept, Meta, TRIM_MAX, Trim, Withdrawn};
+use raftdeck_jobs::{Expiry, FinishedJobs, Job, JobId, JobState, Kept, Meta, TRIM_MAX, Trim, Withdrawn};
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::{
     params,
@@ -19,8 +17,9 @@ use tokio_rusqlite::{
 };
 
 use super::{
-    retention,
+    dependents, expiries, retention,
     sqlite::delete_rows,
+    sqlite::vacuum,
     transaction::{Database, Transaction},
 };
 
@@ -38,6 +37,9 @@ const STEP_PAGES_ON_LOW_DISK: u32 = 1_000;
 /// Free pages that always stay in the file, for the next jobs.
 const SPARE_PAGES: i64 = 2_500;
 
+/// A search for expired jobs looks at so many more than twice those that were just written.
+const SEARCHED_JOBS: usize = 20_000;
+
 /// One pass over a part of `finish_order`.
 struct Sweep<'a> {
     /// The position of the last job that was looked at.
@@ -46,6 +48,8 @@ struct Sweep<'a> {
     matches: &'a dyn Fn(&str, u8) -> bool,
     /// The sweep deletes the jobs that finished before this time ...
     before_ms: i64,
+    /// ... those up to this position ...
+    through_seq: i64,
     /// ... and at least so many.
     surplus: u64,
 }
@@ -162,33 +166,122 @@ pub(super) fn step(
         budget.bytes += job.payload_bytes() + job.end.result.len();
     }
     let mut has_more = !continue_purges(tx, budget)?;
-    let stored = meta.finish_seq.saturating_sub(deleted(tx)?.0);
-    let trim_ms: Option<i64> = tx.value("select max(before_ms) from purges where queue = ''")?;
-    for rule in retention::rules(tx, keep, stored)? {
-        let trim_ms = trim_ms.filter(|_| rule.is_general());
-        let mut sweep = Sweep {
-            after_seq: rule.after_seq,
-            matches: &|queue, _| rule.covers(queue),
-            before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed().max(trim_ms.unwrap_or(0)),
-            surplus: rule.surplus,
-        };
-        let mut budget = budget;
-        let is_complete = sweep.run(tx, &mut budget)?;
-        has_more |= !is_complete;
-        if is_complete && trim_ms.is_some() {
-            tx.execute("delete from purges where queue = ''", [])?;
-        }
-        rule.continue_after(tx, sweep.after_seq)?;
-    }
+    retention::count_for(tx, keep)?;
+    has_more |= !continue_expiries(tx, budget)?;
+    has_more |= !delete_by_own_rules(tx, keep, meta, budget)?;
+    has_more |= dependents::continue_backlog(tx)?;
     let has_shrunk = has_shrunk_first || shrink(tx, returns_all)?;
     Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
 }
 
+/// Returns false if the budget of a rule ran out first.
+fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<bool> {
+    let mut all = expiries::read(tx)?;
+    let mut is_complete = true;
+    let mut has_advanced = false;
+    for expiries::Progress { expiry, after_seq } in &mut all {
+        let mut sweep = Sweep {
+            after_seq: *after_seq,
+            matches: &|queue, _| expiry.queues.contains(queue),
+            before_ms: expiry.before_ms.cast_signed(),
+            through_seq: expiry.through_seq.cast_signed(),
+            surplus: 0,
+        };
+        let mut own_budget = budget;
+        is_complete &= sweep.run(tx, &mut own_budget)?;
+        has_advanced |= std::mem::replace(after_seq, sweep.after_seq) != sweep.after_seq;
+    }
+    if has_advanced {
+        expiries::replace(tx, &all)?;
+    }
+    Ok(is_complete)
+}
+
+/// Retention in a log with older members. Returns false if the budget of a rule ran out first.
+fn delete_by_own_rules(
+    tx: &Transaction<'_>,
+    keep: &JobSettings,
+    meta: &Meta,
+    budget: Budget,
+) -> rusqlite::Result<bool> {
+    let trim_ms: Option<i64> = tx.value("select max(before_ms) from purges where queue = ''")?;
+    let mut is_complete = true;
+    if !expiries::are_logged(tx)? {
+        for rule in retention::rules(tx, keep, meta.finish_seq.saturating_sub(deleted(tx)?.0))? {
+            let queues = rule.queues();
+            let trim_ms = if rule.is_general() { trim_ms.unwrap_or(0) } else { 0 };
+            let mut sweep = Sweep {
+                after_seq: rule.after_seq,
+                matches: &|queue, _| queues.contains(queue),
+                before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed().max(trim_ms),
+                through_seq: 0,
+                surplus: rule.surplus,
+            };
+            let mut own_budget = budget;
+            is_complete &= sweep.run(tx, &mut own_budget)?;
+            rule.continue_after(tx, sweep.after_seq)?;
+        }
+    }
+    if is_complete && trim_ms.is_some() {
+        tx.execute("delete from purges where queue = ''", [])?;
+    }
+    Ok(is_complete)
+}
+
+/// See [`StateStore::expired`](super::StateStore::expired).
+pub(super) fn expired(
+    conn: &Connection,
+    keep: &JobSettings,
+    meta: &Meta,
+    written_jobs: usize,
+) -> rusqlite::Result<Vec<Expiry>> {
+    // Jobs that are being purged still count, and would push out others.
+    if !expiries::are_logged(conn)? || !purges(conn)?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let logged = expiries::read(conn)?;
+    let mut select = conn.prepare_cached(if keep.queues.is_empty() {
+        "select seq, at_ms, '' from finish_order where seq > ? order by seq"
+    } else {
+        "select seq, at_ms, queue from finish_order cross join finished on finished.id = finish_order.job
+         where seq > ? order by seq"
+    })?;
+    let mut expired = Vec::new();
+    let rules = retention::rules(conn, keep, meta.finish_seq.saturating_sub(deleted(conn)?.0))?;
+    for rule in rules.iter().filter(|rule| rule.jobs > 0) {
+        let queues = rule.queues();
+        let before_ms = meta.now_ms.saturating_sub(rule.age_ms).cast_signed();
+        let mut rows = select.query([expiries::after_seq(&logged, &queues)])?;
+        let mut through_seq = 0;
+        let mut searched = 0;
+        let mut found = 0;
+        while searched < SEARCHED_JOBS + 2 * written_jobs
+            && let Some(row) = rows.next()?
+            && (found < rule.surplus || row.get::<_, i64>(1)? < before_ms)
+        {
+            through_seq = row.get::<_, i64>(0)?.cast_unsigned();
+            searched += 1;
+            found += u64::from(queues.contains(row.get_ref(2)?.as_str().unwrap_or_default()));
+        }
+        // An entry that deletes nothing still lets the next search begin behind many jobs of other rules.
+        let is_logged =
+            logged.iter().any(|known| known.expiry.queues == queues && known.expiry.through_seq >= through_seq);
+        if (found > 0 || searched >= STEP_JOBS) && !is_logged {
+            expired.push(Expiry { queues, through_seq, before_ms: 0 });
+        }
+    }
+    Ok(expired)
+}
+
 /// See [`StateStore::kept`](super::StateStore::kept). `finished` jobs have ever finished.
 pub(super) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus: u64) -> rusqlite::Result<Kept> {
-    let Some((jobs, after_seq)) = retention::general(conn, keep, finished.saturating_sub(deleted(conn)?.0))? else {
+    let rules = retention::rules(conn, keep, finished.saturating_sub(deleted(conn)?.0))?;
+    let Some(rule) = rules.iter().find(|rule| rule.is_general()) else { return Ok(Kept::default()) };
+    // Jobs that are being purged would push out those of other groups.
+    if purges(conn)?.iter().any(|purge| purge.queue.as_deref() != Some("")) {
         return Ok(Kept::default());
-    };
+    }
+    let after_seq = rule.after_seq.max(expiries::after_seq(&expiries::read(conn)?, &rule.queues()));
     let mut select = conn.prepare_cached(if keep.queues.is_empty() {
         "select at_ms from finish_order where seq > ? order by seq limit ?"
     } else {
@@ -197,7 +290,7 @@ pub(super) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus
     })?;
     let wanted = if surplus == 0 { 0 } else { surplus.min(TRIM_MAX) + 1 };
     let times = select.query_map([after_seq, wanted.cast_signed()], |row| row.get(0).map(i64::cast_unsigned))?;
-    Ok(Kept { jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
+    Ok(Kept { jobs: rule.jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
 }
 
 /// Returns false if the budget ran out first.
@@ -207,7 +300,7 @@ fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result
     while let Some((id, queue, state, before_ms, after_seq)) = tx.first_row(first, [], |row| Row::try_from(row))? {
         let matches =
             &|q: &str, s| queue.as_ref().is_none_or(|queue| queue == q) && state.is_none_or(|state| state == s);
-        let mut sweep = Sweep { after_seq, matches, before_ms, surplus: 0 };
+        let mut sweep = Sweep { after_seq, matches, before_ms, through_seq: 0, surplus: 0 };
         if !sweep.run(tx, &mut budget)? {
             tx.execute("update purges set after_seq = ? where id = ?", [sweep.after_seq, id])?;
             return Ok(false);
@@ -228,7 +321,10 @@ impl Sweep<'_> {
         let is_complete = tx.with_statement(sql, |select| {
             let mut rows = select.query([self.after_seq])?;
             while let Some(row) = rows.next()? {
-                if gone.len() as u64 >= self.surplus && row.get::<_, i64>(1)? >= self.before_ms {
+                if gone.len() as u64 >= self.surplus
+                    && row.get::<_, i64>(1)? >= self.before_ms
+                    && row.get::<_, i64>(0)? > self.through_seq
+                {
                     break;
                 }
                 if budget.jobs == 0 || budget.bytes == 0 {
@@ -250,6 +346,10 @@ impl Sweep<'_> {
 
 /// Deletes jobs, given by their place, id and digest.
 fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
+    if gone.is_empty() {
+        return Ok(());
+    }
+    dependents::remove(tx, gone.iter().map(|(_, job, _)| *job))?;
     for table in ["finished", "payloads"] {
         delete_rows(tx, table, gone.iter().map(|(_, job, _)| *job).collect())?;
     }
@@ -285,12 +385,7 @@ fn shrink(tx: &Transaction<'_>, all: bool) -> rusqlite::Result<bool> {
     let is_due = free > if all { 0 } else { SPARE_PAGES };
     if is_due {
         let step_pages = if all { STEP_PAGES_ON_LOW_DISK } else { STEP_PAGES };
-        // Each row that is read frees a page.
-        tx.with_statement(&format!("pragma incremental_vacuum({step_pages})"), |vacuum| {
-            let mut pages = vacuum.query([])?;
-            while pages.next()?.is_some() {}
-            Ok(())
-        })?;
+        vacuum(tx, step_pages.into())?;
     }
     Ok(is_due && free_pages(tx)? < free)
 }

@@ -175,6 +175,12 @@ impl Directory {
 
     /// Removes the files of a node that was never started, as far as that is possible.
     pub fn clear(&self) {
+        self.remove_data();
+        let _ = self.remove(super::RESTORING);
+        let _ = fs::remove_dir(&self.path); // Not if it has other files.
+    }
+
+    pub(super) fn remove_data(&self) {
         for files in GroupFiles::all(self, GROUPS_MAX) {
             for name in [LOG, STATE, INSTALLING] {
                 for suffix in ["", "-wal", "-journal"] {
@@ -186,7 +192,6 @@ impl Directory {
         let _ = self.remove(GENERATION);
         let _ = fs::remove_file(self.generation_file());
         let _ = fs::remove_file(&self.id_file);
-        let _ = fs::remove_dir(&self.path); // Not if it has other files.
     }
 
     /// Remembers which files are open, for [`Directory::check`].

@@ -142,7 +142,7 @@ mod tests {
             let delay_ms = if draw / 6 % 5 == 0 { 500 } else { 0 };
             NewJob { queue, handler: "h".into(), priority, delay_ms, payload: vec![1; 40].into(), ..NewJob::default() }
         };
-        Op::Submit(Submit { jobs: (0..count).map(job).collect() })
+        Op::Submit(Submit::of((0..count).map(job).collect()))
     }
 
     fn claim(max_jobs: u32) -> Op {

@@ -10,9 +10,9 @@ use raftdeck_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
 use super::{
-    Record, STATE, deletion,
+    Record, STATE, deletion, dependents,
     error::StorageError,
-    job_blocks,
+    expiries, job_blocks,
     job_rows::{self, read_job, read_whole},
     sqlite::{Inserts, delete_rows, read_with},
     transaction::{Database as _, Transaction},
@@ -52,6 +52,8 @@ pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), St
     withdraw(tx, &records.withdrawn)?;
     write_jobs(tx, records)?;
     job_blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
+    dependents::write(tx, records).map_err(StorageError::sqlite(STATE))?;
+    expiries::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     purging().map_err(StorageError::sqlite(STATE))
 }
 
@@ -255,7 +257,7 @@ mod tests {
             machine.persisted(&changes);
             machine.leave_to_disk(&changes, 0);
         };
-        step(Op::Submit(Submit { jobs }), None);
+        step(Op::Submit(Submit::of(jobs)), None);
         assert_eq!(number("select count(*) from payloads"), 0, "a member of an earlier release may need this database");
         step(Op::Tick, Some(10));
         let heads = read_live(&conn, |jobs| Vec::from_iter(jobs.map(|job| (job.state, job.absent_bytes)))).unwrap();
@@ -277,7 +279,7 @@ mod tests {
         blake3::Hasher::new().finalize_xof().fill(&mut payload);
         Transaction::run(&conn, make_tables).unwrap();
         let upgrade = crate::group::Op::Upgrade(Feature::PayloadStoredOnce.since());
-        let submit = Op::Submit(Submit { jobs: vec![NewJob { payload: payload.clone().into(), ..NewJob::default() }] });
+        let submit = Op::Submit(Submit::of(vec![NewJob { payload: payload.clone().into(), ..NewJob::default() }]));
         for (index, op) in (1..).zip([upgrade, submit.into(), Op::Cancel(Cancel { job: JobId(1) }).into()]) {
             machine.apply(index, &crate::group::Command::of(index, op, None));
             commit(&conn, &machine.take_changes().records);
@@ -295,7 +297,7 @@ mod tests {
         let jobs =
             [b"0123456789".repeat(1000), noise].map(|payload| NewJob { payload: payload.into(), ..NewJob::default() });
         let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
-        machine.apply(1, &Command::of(1, Op::Submit(Submit { jobs: jobs.into() }), None));
+        machine.apply(1, &Command::of(1, Op::Submit(Submit::of(jobs.into())), None));
         let records = machine.take_changes().records;
         Transaction::run(&conn, make_tables).unwrap();
         commit(&conn, &records);

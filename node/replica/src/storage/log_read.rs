@@ -135,6 +135,8 @@ pub(super) struct LogRead {
     /// `None` if it was never written or cannot be read.
     pub(super) hard: Option<HardState>,
     pub(super) beginning: Beginning,
+    /// The chain of the beginning is to be taken from the row of its entry. The next entry proves it.
+    pub(super) lacks_first_chain: bool,
     pub(super) entries: Vec<Entry>,
     /// The hash chain at each entry.
     pub(super) chains: Vec<Chain>,
@@ -243,8 +245,37 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
             Err(error) => read.note_damage(error).map(|()| None)?,
         });
     }
+    scan(conn, first, open, 0)
+}
+
+/// Reads a log as if it had been compacted up to `start`, so that no corruption before that matters.
+pub(super) fn read_after(
+    conn: &Connection,
+    group: GroupId,
+    start: LogStart,
+    broken: &LogRead,
+) -> Result<LogRead, StorageError> {
+    let from = if has_places(conn).map_err(StorageError::sqlite(LOG))? { 0 } else { place(group, start.index) };
+    let mut read = LogRead {
+        owner: broken.owner.clone(),
+        hard: broken.hard,
+        trouble: broken.trouble.clone(),
+        lacks_first_chain: start.index != broken.beginning.start.index,
+        beginning: Beginning { start, chain: broken.beginning.chain },
+        ..LogRead::default()
+    };
+    scan(conn, group, vec![Some(&mut read)], from)?;
+    Ok(read)
+}
+
+fn scan(
+    conn: &Connection,
+    first: GroupId,
+    mut open: Vec<Option<&mut LogRead>>,
+    mut from: i64,
+) -> Result<(), StorageError> {
     // The rows of several groups are mixed. A page that cannot be read may have none of some groups, so the scan goes on behind it.
-    let (mut from, mut step, mut trouble) = (0, 1, None);
+    let (mut step, mut trouble) = (1, None);
     for _ in 0..if has_places(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
         let began = from;
         match read_entries(conn, first, &mut open, &mut from) {
@@ -453,6 +484,10 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
     let payload = row.get::<_, Vec<u8>>(3).map_err(&error)?;
     let own = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
     if index <= read.beginning.start.index && read.entries.is_empty() {
+        let start = &read.beginning.start;
+        if read.lacks_first_chain && index == start.index && Term(number(1)?) == start.term {
+            read.beginning.chain = Chain(row.get(5).unwrap_or_default());
+        }
         read.rows.push(own);
         return Ok(());
     }

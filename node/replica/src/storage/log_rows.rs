@@ -8,13 +8,22 @@ use std::collections::{BTreeMap, VecDeque};
 use raftdeck_raft::GroupId;
 use tokio_rusqlite::rusqlite;
 
-use super::{sqlite::delete_rows, transaction::Transaction};
+use super::{
+    sqlite::{delete_rows, vacuum},
+    transaction::{Database as _, Transaction},
+};
 
 /// What a row takes beside its payload.
 const ROW_BYTES: u64 = 64;
 
 /// Most bytes that one transaction deletes late: the log's thread reads every page that it deletes.
 const SWEPT_BYTES_MAX: u64 = 2 << 20;
+
+/// The same with one group. Only the archive of an earlier process leaves more at once.
+const RETIRED_BYTES_MAX: u64 = 48 << 20;
+
+/// Free pages are kept for the next entries, up to the size of the logs or this much.
+const FREE_BYTES_KEPT: u64 = 2 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
@@ -32,7 +41,9 @@ impl Row {
 pub(super) struct Rows {
     /// For each group, the rows of the entries after its start.
     live: Vec<VecDeque<Row>>,
-    /// The rows before the start of their group.
+    /// For each group, the rows up to its start that followers still need.
+    archived: Vec<VecDeque<Row>>,
+    /// The other rows before the start of their group.
     dead: BTreeMap<i64, (GroupId, u64)>,
     live_bytes: u64,
     dead_bytes: u64,
@@ -40,7 +51,13 @@ pub(super) struct Rows {
 
 impl Rows {
     pub(super) fn new(groups: usize) -> Rows {
-        Rows { live: vec![VecDeque::new(); groups], dead: BTreeMap::new(), live_bytes: 0, dead_bytes: 0 }
+        Rows {
+            live: vec![VecDeque::new(); groups],
+            archived: vec![VecDeque::new(); groups],
+            dead: BTreeMap::new(),
+            live_bytes: 0,
+            dead_bytes: 0,
+        }
     }
 
     pub(super) fn has_several_groups(&self) -> bool {
@@ -60,9 +77,26 @@ impl Rows {
     /// The first rows of a group are no longer part of its log.
     pub(super) fn retire(&mut self, group: GroupId, count: usize) {
         for row in self.live[group.position()].drain(..count) {
-            self.dead.insert(row.key, (group, row.bytes()));
-            (self.live_bytes, self.dead_bytes) = (self.live_bytes - row.bytes(), self.dead_bytes + row.bytes());
+            self.archived[group.position()].push_back(row);
+            self.live_bytes -= row.bytes();
         }
+    }
+
+    /// Only the newest of the retired rows of a group are still needed.
+    pub(super) fn keep_archived(&mut self, group: GroupId, count: usize) {
+        let archived = &mut self.archived[group.position()];
+        for row in archived.drain(..archived.len().saturating_sub(count)) {
+            self.dead.insert(row.key, (group, row.bytes()));
+            self.dead_bytes += row.bytes();
+        }
+        if count == 0 {
+            archived.shrink_to_fit();
+        }
+    }
+
+    /// The key of the entry that is so many before the start. The entry of the start itself is 0 before.
+    pub(super) fn archived_key(&self, group: GroupId, before: u64) -> Option<i64> {
+        Some(self.archived[group.position()].iter().nth_back(usize::try_from(before).ok()?)?.key)
     }
 
     /// Deletes the rows of a group's log, except the first ones.
@@ -74,19 +108,21 @@ impl Rows {
 
     /// Deletes all rows of a group, because its start goes back.
     pub(super) fn clear(&mut self, tx: &Transaction<'_>, group: GroupId) -> rusqlite::Result<()> {
+        self.keep_archived(group, 0);
         let gone = Vec::from_iter(self.dead.extract_if(.., |_, (own, _)| *own == group));
         self.dead_bytes -= gone.iter().map(|(_, (_, bytes))| bytes).sum::<u64>();
         delete_rows(tx, "entries", Vec::from_iter(gone.into_iter().map(|(key, _)| key)))?;
         self.truncate(tx, group, 0)
     }
 
-    /// Deletes the oldest dead rows if they take half as much as the logs. With one group, deletes all.
+    /// Deletes the oldest dead rows if they take half as much as the logs. With one group, they do not wait.
     pub(super) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
         let left = match self.live.len() {
-            1 => 0,
+            1 => self.dead_bytes.saturating_sub(RETIRED_BYTES_MAX),
             _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(()),
             _ => (self.live_bytes / 8 * 3).max(self.dead_bytes.saturating_sub(SWEPT_BYTES_MAX)),
         };
+        let swept_bytes = self.dead_bytes.saturating_sub(left);
         let mut keys = Vec::new();
         while self.dead_bytes > left
             && let Some((key, (_, bytes))) = self.dead.pop_first()
@@ -94,6 +130,18 @@ impl Rows {
             self.dead_bytes -= bytes;
             keys.push(key);
         }
-        delete_rows(tx, "entries", keys)
+        delete_rows(tx, "entries", keys)?;
+        if swept_bytes > 0 { self.return_pages(tx, 2 * swept_bytes) } else { Ok(()) }
+    }
+
+    /// Gives the space of an archive back to the file system. A file of release 0.4.0 or earlier cannot do that.
+    fn return_pages(&self, tx: &Transaction<'_>, bytes_max: u64) -> rusqlite::Result<()> {
+        let page_bytes = u64::from(tx.value::<u32>("pragma page_size")?);
+        let free_bytes = u64::from(tx.value::<u32>("pragma freelist_count")?) * page_bytes;
+        let surplus = free_bytes.saturating_sub(self.live_bytes.max(FREE_BYTES_KEPT));
+        match surplus.min(bytes_max) / page_bytes {
+            0 => Ok(()),
+            pages => vacuum(tx, pages.cast_signed()),
+        }
     }
 }

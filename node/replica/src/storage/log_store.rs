@@ -8,7 +8,7 @@
 //! After a compaction, the start keeps the hash chain of the last entry that was removed, so that the entries after it
 //! still match. After a snapshot, a new chain begins.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Term, Write, WriteSeq};
 use tokio_rusqlite::{params, rusqlite::Connection};
@@ -73,6 +73,7 @@ impl LogStore {
         for (group, read) in GroupId::all(reads.len()).zip(reads) {
             read.rows.iter().for_each(|row| rows.push(group, *row));
             rows.retire(group, read.rows.len() - read.entries.len());
+            rows.keep_archived(group, 0);
         }
         LogStore { mark: Arc::new(mark), stored: stored.collect(), rows }
     }
@@ -168,6 +169,23 @@ impl LogStore {
         if is_voted { self.mark.sync() } else { Ok(()) }
     }
 
+    /// Reads entries for a follower, also archived ones. `None` if one is gone or cannot be read: the follower then gets a snapshot.
+    pub fn read(&self, conn: &Connection, group: GroupId, indexes: &RangeInclusive<Index>) -> Option<Vec<Entry>> {
+        let start = self.stored[group.position()].beginning.start.index.0;
+        let read = |index: u64| {
+            let key = match start.checked_sub(index) {
+                Some(before) => self.rows.archived_key(group, before)?,
+                None => self.rows.key(group, index - start - 1)?,
+            };
+            let row = conn
+                .first_row("select term, kind, payload, crc from entries where key = ?", [key], |row| row.try_into());
+            let (term, kind, payload, crc): (i64, i64, Vec<u8>, u32) = row.ok()??;
+            let raw = Raw { index: Index(index), term: Term(term.cast_unsigned()), kind, payload: payload.into() };
+            if raw.checksum(group.0) == crc { raw.decode() } else { None }
+        };
+        (indexes.start().0..=indexes.end().0).map(read).collect()
+    }
+
     /// Lowers the mark of each group whose entries a batch removes: to the last entry that stays, or to the old start if a
     /// snapshot may replace all of them.
     fn lower_mark(&self, conn: &Connection, batch: &[(GroupId, impl AsRef<[Write]>)]) -> Result<(), StorageError> {
@@ -222,6 +240,7 @@ fn apply_write(
 ) -> Result<(), StorageError> {
     if let Some(start) = &write.start {
         move_start(tx, rows, group, now, start, write.from)?;
+        rows.keep_archived(group, write.archived);
     }
     if write.from <= now.end.last {
         let kept = end_at(tx, rows, group, now, write.from.prev())?;

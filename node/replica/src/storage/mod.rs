@@ -27,10 +27,13 @@
 
 pub mod backup;
 mod checksum;
+mod copy;
 mod damaged_files;
 mod deletion;
+pub mod dependents;
 mod directory;
 mod error;
+mod expiries;
 mod generation;
 mod group_files;
 mod job_blocks;
@@ -40,6 +43,8 @@ mod log_read;
 mod log_rows;
 mod log_store;
 mod mark;
+pub mod merge;
+mod merge_rows;
 mod opening;
 mod record;
 pub mod recovery;
@@ -69,6 +74,7 @@ pub use self::{
     mark::{FileMark, Mark, MarkFile},
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},
     record::{Record, RowKey},
+    retention::general_queues,
     sqlite::{SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     state_store::StateStore,
 };
@@ -98,3 +104,6 @@ impl fmt::Display for Identity {
         write!(f, "node {} of cluster {}", self.node, self.cluster_id)
     }
 }
+
+/// While this file exists, the directory belongs to a restore, and no node starts on it.
+const RESTORING: &str = "restoring";

@@ -6,9 +6,9 @@
 //! | files | how the node starts |
 //! |---|---|
 //! | the log is sound and reaches as far as the mark says | as it stopped |
-//! | the log is shorter than the mark says, corrupt or missing | with the entries before the first bad one; damaged if acknowledged entries are missing |
+//! | the log is shorter than the mark says, corrupt or missing | with the entries before the first bad one that the state database lacks; damaged if acknowledged entries are missing |
 //! | the state database is corrupt, and the log begins at the first entry | with the log, from which it rebuilds the state database |
-//! | the state database is corrupt or too old, and the log was compacted | empty, and damaged up to the last entry that it is known to have had |
+//! | the state database is corrupt or too old, and the log was compacted | with its log and its vote, until a snapshot replaces the state; the only voter starts empty and damaged |
 //! | the state database is missing, because an earlier run found it corrupt ([`StateStore::move_aside`]) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
@@ -38,16 +38,17 @@ use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
 
 use super::{
-    GENERATION, Identity, LOG, MARK, STATE,
+    GENERATION, Identity, LOG, MARK, RESTORING, STATE,
     damaged_files::{damaged, exists, put_aside, put_aside_unless_empty},
     directory::{Directory, Files},
     error::StorageError,
     generation::{self, Generations, Promise},
     group_files::{GroupFiles, name_in},
-    log_read::{Beginning, LogRead, Owner, newest_membership, read_logs, upgrade},
+    log_read::{Beginning, LogRead, Owner, newest_membership, read_after, read_logs, upgrade},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
     recovery, snapshot,
+    sqlite::prepare,
     state_store::{self, StateRead, StateStore},
 };
 use crate::group::Machine;
@@ -112,6 +113,7 @@ pub(super) struct Plan {
     pub(super) hard: HardState,
     /// Keep the state database; otherwise make a new one.
     pub(super) keeps_state: bool,
+    pub(super) lacks_state: bool,
     /// Put `log.db` aside and make a new one.
     replaces_log: bool,
     /// What is wrong with the files, to be written to the node's own log.
@@ -123,6 +125,17 @@ pub(super) struct Plan {
 /// # Errors
 /// The files belong to another node or are in use, or the disk fails. Damage is not an error.
 pub fn open_groups(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
+    if exists(files, RESTORING)? {
+        return Err(StorageError::Replaced("a restore into it has not finished; run `raftdeck restore` again".into()));
+    }
+    open_for_restore(files, groups, identity)
+}
+
+pub(super) fn open_for_restore(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+) -> Result<OpenedNode, StorageError> {
     let opened = open_files(files, groups, identity)?;
     if let Err(error) = generation::record_start(files, &opened.groups[0].found.storage_id, groups) {
         warn!("cannot advance the generation of the data directory: {error}");
@@ -186,7 +199,15 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
     };
     let states: Vec<State> =
         GroupFiles::all(files, groups).map(|files| open_state(&files, files.group, &id)).collect::<Result<_, _>>()?;
-    let mut plans: Vec<Plan> = (0..groups).map(|at| plan(&reads[at], &marked[at], &states[at])).collect();
+    let mut plans = Vec::new();
+    for (at, group) in GroupId::all(groups).enumerate() {
+        let mut plan = plan_group(files, group, &reads[at], &marked[at], &states[at])?;
+        // A state that an earlier run has set aside is complete only with its log.
+        plan.replaces_log |= plan.lacks_state
+            && exists(&GroupFiles { files, group }, &damaged(STATE))?
+            && !exists(files, &damaged(LOG))?;
+        plans.push(plan);
+    }
     if generations.is_old_copy(&id) {
         if plans.iter().any(|plan| plan.membership().voters.iter().eq([&identity.node])) {
             return Err(StorageError::Replaced(format!(
@@ -307,12 +328,12 @@ fn replaced_names() -> impl Iterator<Item = String> {
 }
 
 impl Directory {
-    /// Whether no node has used the directory.
+    /// Whether no node has used the directory. It may have the files of an interrupted restore.
     ///
     /// # Errors
     /// The directory cannot be read.
     pub fn is_new(&self) -> Result<bool, StorageError> {
-        is_new(self)
+        Ok(exists(self, RESTORING)? || is_new(self)?)
     }
 }
 
@@ -369,26 +390,55 @@ fn differs_in_one_byte(one: &str, other: &str) -> bool {
     one.len() == other.len() && one.bytes().zip(other.bytes()).filter(|(one, other)| one != other).count() == 1
 }
 
+/// As [`plan`], but a corrupt entry that the state database has applied costs nothing.
+pub(super) fn plan_group(
+    files: &dyn Files,
+    group: GroupId,
+    read: &LogRead,
+    mark: &LogEnd,
+    state: &State,
+) -> Result<Plan, StorageError> {
+    if let State::Sound(_, sound) = state
+        && let Some(position) = &sound.position
+        && read.trouble.is_some()
+        && read.owner.is_some()
+        && position.start.index >= read.end().last
+    {
+        let conn = files.connect(LOG)?;
+        conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(StorageError::sqlite(LOG))?;
+        match prepare(&conn, LOG, "FULL").and_then(|()| read_after(&conn, group, position.start.clone(), read)) {
+            Ok(rest) if !rest.entries.is_empty() => return Ok(plan(&rest, mark, state)),
+            Err(error) if !error.is_damage() => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(plan(read, mark, state))
+}
+
 /// Decides how to start, by the table at the head of this file.
-pub(super) fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
+fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
     let holds = read.holds(mark);
     let mut plan = Plan {
         beginning: read.beginning.clone(),
         entries: read.entries.clone(),
         hard: HardState::default(),
         keeps_state: true,
+        lacks_state: false,
         replaces_log: read.trouble.is_some() || !holds,
         why: read.trouble.clone(),
     };
     // The last acknowledged entry, if acknowledged entries are missing.
     let mut lost = (!holds).then_some(mark.last);
     let end = read.end().last;
+    // A vote is of no use to the only voter.
+    let has_peers = read.membership().voters.len() > 1;
     match state {
         State::Corrupt(why) if read.beginning.start.index == Index(0) => {
             plan.keeps_state = false;
             let why = format!("{why}: the state database is rebuilt from the log");
             plan.why = Some(plan.why.map_or(why.clone(), |log| format!("{log}, {why}")));
         }
+        State::Corrupt(why) if has_peers => plan.await_snapshot(why, true),
         State::Corrupt(why) => {
             plan.begin_empty(why);
             lost = Some(mark.last.max(end));
@@ -401,7 +451,9 @@ pub(super) fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
                 (None, term) => term.is_some(),
                 (Some(_), None) => false,
             };
-            if applied < read.beginning.start.index {
+            if applied < read.beginning.start.index && has_peers {
+                plan.await_snapshot("the state database is behind the start of the log", applied > Index(0));
+            } else if applied < read.beginning.start.index {
                 plan.begin_empty("the state database is behind the start of the log");
                 lost = Some(mark.last.max(end));
             } else if !leads_there {
@@ -478,6 +530,14 @@ impl Plan {
         }
     }
 
+    /// Keeps the log, and so the vote. A state database with data is set aside together with a copy of the log.
+    fn await_snapshot(&mut self, why: &str, has_data: bool) {
+        self.lacks_state = true;
+        self.keeps_state = !has_data;
+        self.replaces_log |= has_data;
+        self.why.get_or_insert(format!("{why}: it keeps its log, and waits for a snapshot"));
+    }
+
     /// Begins with an empty log and a new state database.
     fn begin_empty(&mut self, why: &str) {
         self.beginning = Beginning::default();
@@ -515,6 +575,7 @@ impl Plan {
                     "damaged: {why}: the log ends at {end}, entries up to {until} were acknowledged; waits for a leader to refill it"
                 ));
             }
+            (None, _) if self.lacks_state => {}
             (None, Some(why)) => self.why = Some(format!("{why}; nothing acknowledged was lost")),
             (None, None) => {}
         }
@@ -552,7 +613,10 @@ fn carry_out_log(
     for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
     {
         let write = |start, end: Index| {
-            (group, [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new() }])
+            (
+                group,
+                [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new(), archived: 0 }],
+            )
         };
         if read.hard.unwrap_or_default() != *hard {
             hards.push(write(None, read.end().last));

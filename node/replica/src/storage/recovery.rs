@@ -64,6 +64,7 @@ impl Recovered {
     pub fn write(&self) -> Write {
         let Restart { hard, start, .. } = &self.found;
         Write {
+            archived: 0,
             seq: WriteSeq(0),
             hard: *hard,
             start: Some(start.clone()),

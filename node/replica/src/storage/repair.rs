@@ -8,6 +8,7 @@
 //! | the payload of a job | the digest in the job's record |
 //! | the texts of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
 //! | the record of a finished job | its digest in the table `finish_order` |
+//! | the record of an unfinished job that a [copy](super::copy) has lost | its digest, which that has taken from memory |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
 
 use std::sync::LazyLock;
@@ -167,6 +168,9 @@ fn is_same_version(tx: &Transaction<'_>, remains: &Remains, copy: &Job) -> Resul
     if let Some(order) = deletion::order_row(copy, copy.digest()) {
         let sql = "select 1 from finish_order where seq = ? and job = ? and at_ms = ? and digest = ?";
         return Ok(tx.first_row(sql, order, |_| Ok(())).map_err(StorageError::sqlite(STATE))?.is_some());
+    }
+    if remains.bytes == copy.digest().to_le_bytes() {
+        return Ok(true);
     }
     let encodings = [job_rows::head(copy), job_rows::whole_record(tx, copy)?, copy.encode()];
     Ok(encodings.iter().any(|record| Some(crc32fast::hash(record)) == remains.crc || *record == remains.bytes))

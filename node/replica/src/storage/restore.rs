@@ -5,7 +5,7 @@
 //! the nodes of the two refuse each other's messages. Log indexes and job ids continue [`SKIPPED`] later: whatever lease,
 //! session or job a client still knows from the old cluster is never taken for one of the new.
 //!
-//! A crash before the end leaves a directory with which no leader can be elected.
+//! No node starts on the directory of a restore that has not finished, and the next restore empties it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,13 +23,13 @@ use raftdeck_shared::{
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    GroupFiles, INSTALLING, Identity, LOG, STATE,
+    GroupFiles, INSTALLING, Identity, LOG, RESTORING, STATE,
     backup::{self, BackupError},
     directory::{Directory, Files},
     error::StorageError,
     log_read::move_to_cluster,
     mark::{Mark, Reading},
-    opening::{OpenedGroup, OpenedNode, State, open_groups, open_log, open_state, plan},
+    opening::{OpenedGroup, OpenedNode, State, open_for_restore, open_groups, open_log, open_state, plan_group},
     snapshot, state_store,
 };
 use crate::{
@@ -89,8 +89,14 @@ pub fn restore(
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
-    let opened = open_groups(directory, founders.len(), identity)?;
-    restore_groups(directory, opened, founders, file).inspect_err(|_| directory.clear())
+    let io = StorageError::io(RESTORING);
+    let lock = directory.mark()?; // Fails beside another restore.
+    directory.write_at(RESTORING, 0, &[]).and_then(|()| directory.sync(RESTORING)).map_err(&io)?;
+    directory.remove_data();
+    drop(lock);
+    let opened = open_for_restore(directory, founders.len(), identity)?;
+    restore_groups(directory, opened, founders, file).inspect_err(|_| directory.clear())?;
+    Ok(directory.remove(RESTORING).map_err(io)?)
 }
 
 fn restore_groups(
@@ -171,7 +177,7 @@ fn begin_at_state(
     state_store.write(state, &changes, &start)?;
     let hard = HardState { term, voted_for: None, damage: None };
     let from = start.index.next();
-    let write = Write { seq: WriteSeq(0), hard, start: Some(start), from, entries: Vec::new() };
+    let write = Write { seq: WriteSeq(0), hard, start: Some(start), from, entries: Vec::new(), archived: 0 };
     log_store.append_groups(log, &[(group, [write])])?;
     log_store.set_mark()
 }
@@ -190,10 +196,10 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
     let read = &reads[0];
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).unwrap_or_default();
     let state = open_state(files, GroupId::FIRST, &id)?;
-    let plan = plan(read, &marked[0], &state);
+    let plan = plan_group(files, GroupId::FIRST, read, &marked[0], &state)?;
     let (last, last_term) =
         plan.entries.last().map_or((plan.beginning.start.index, plan.beginning.start.term), |e| (e.index, e.term));
-    if last == Index(0) {
+    if last == Index(0) || plan.lacks_state {
         let why = plan.why.unwrap_or_else(|| "it has no entries".into());
         return Err(StorageError::Damaged(format!("nothing is left of the cluster: {why}")));
     }

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_jobs::Queues;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection},
+    rusqlite::{self},
 };
 
 use super::transaction::{Database, Transaction};
@@ -23,7 +24,8 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 pub(super) struct Rule<'a> {
     settings: &'a JobSettings,
     name: &'a str,
-    /// How many jobs there are beyond the limit.
+    pub(super) jobs: u64,
+    /// How many of them are beyond the limit.
     pub(super) surplus: u64,
     /// How long a job is kept, in log time.
     pub(super) age_ms: u64,
@@ -43,8 +45,8 @@ impl Rule<'_> {
         self.name == GENERAL
     }
 
-    pub(super) fn covers(&self, queue: &str) -> bool {
-        if self.name == GENERAL { !self.settings.queues.contains_key(queue) } else { self.name == queue }
+    pub(super) fn queues(&self) -> Queues {
+        if self.is_general() { general_queues(self.settings) } else { Queues::Only(self.name.into()) }
     }
 
     /// Records the progress of the deletion, so that the next step does not scan the jobs of other rules again.
@@ -56,16 +58,26 @@ impl Rule<'_> {
     }
 }
 
-/// Returns the rules for a database with `stored` finished jobs.
-pub(super) fn rules<'a>(
-    tx: &Transaction<'_>,
-    settings: &'a JobSettings,
-    stored: u64,
-) -> rusqlite::Result<Vec<Rule<'a>>> {
-    let mut rows = read_table(tx)?;
-    if !rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys()) {
-        rebuild_table(tx, settings)?;
-        rows = read_table(tx)?;
+/// The queues without a rule of their own.
+#[must_use]
+pub fn general_queues(settings: &JobSettings) -> Queues {
+    Queues::AllBut(settings.queues.keys().map(Into::into).collect())
+}
+
+/// Lets the table count the jobs of the queues that have their own rules in these settings.
+pub(super) fn count_for(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlite::Result<()> {
+    if counts_for(&read_table(tx)?, settings) { Ok(()) } else { rebuild_table(tx, settings) }
+}
+
+fn counts_for(rows: &BTreeMap<String, Progress>, settings: &JobSettings) -> bool {
+    rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys())
+}
+
+/// Returns the rules for a database with `stored` finished jobs. There are none before [`count_for`] these settings.
+pub(super) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule<'a>>> {
+    let mut rows = read_table(db)?;
+    if !counts_for(&rows, settings) {
+        return Ok(Vec::new());
     }
     let in_own_rules: u64 = rows.values().map(|row| row.jobs).sum();
     rows.entry(GENERAL.into()).or_default().jobs = stored.saturating_sub(in_own_rules);
@@ -73,19 +85,12 @@ pub(super) fn rules<'a>(
     let rule = |(name, own): (&'a str, QueueSettings)| Rule {
         settings,
         name,
+        jobs: rows[name].jobs,
         surplus: rows[name].jobs.saturating_sub(own.keep_finished.unwrap_or(settings.keep_finished)),
         age_ms: u64::from(own.keep_finished_days.unwrap_or(settings.keep_finished_days)) * DAY_MS,
         after_seq: rows[name].after_seq,
     };
     Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
-}
-
-/// The number of jobs under the general rule, and how far its deletion has come. `None` until the table has the present rules.
-pub(super) fn general(conn: &Connection, settings: &JobSettings, stored: u64) -> rusqlite::Result<Option<(u64, i64)>> {
-    let mut rows = read_table(conn)?;
-    let after_seq = rows.remove(GENERAL).unwrap_or_default().after_seq;
-    let jobs = stored.saturating_sub(rows.values().map(|row| row.jobs).sum());
-    Ok(rows.keys().eq(settings.queues.keys()).then_some((jobs, after_seq)))
 }
 
 fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, Progress>> {

@@ -11,11 +11,12 @@ use super::{
     STATE,
     error::StorageError,
     job_rows,
+    job_store::COMPLETED,
     record::{Record, RowKey},
     repair::{self, JOB_TABLES, TABLES},
     sqlite::{blob, drop_cache},
     state_store::checked,
-    transaction::Transaction,
+    transaction::{Database as _, Transaction},
 };
 
 /// What a row counts for beside its record, so that a step over short rows takes no longer than one over long rows.
@@ -68,6 +69,19 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     Ok(step.scrubbed)
 }
 
+/// An index has no checksum, and a list or a purge would silently miss what it lacks.
+fn check_index(conn: &Connection, job: &Job) -> Result<(), StorageError> {
+    if !job.state.is_final() || job.state.number() <= COMPLETED {
+        return Ok(());
+    }
+    let sql =
+        format!("select 1 from finished indexed by finished_badly where state > {COMPLETED} and state = ? and id = ?");
+    let found = conn.first_row(&sql, (job.state.number(), job.id.0.cast_signed()), |_| Ok(()));
+    found
+        .map_err(StorageError::sqlite(STATE))?
+        .ok_or_else(|| StorageError::Damaged(format!("{STATE}: an index lacks job {}", job.id)))
+}
+
 struct Step<'a> {
     conn: &'a Connection,
     bytes_max: u64,
@@ -81,6 +95,7 @@ impl Step<'_> {
         self.walk(JOB_TABLES[table], ("id", KeyKind::Number), after, |step, row, _| {
             match repair::check_job(step.conn, row) {
                 Ok(job) => {
+                    check_index(step.conn, &job)?;
                     step.scrubbed.bytes += (job.payload_bytes() + job.end.result.len()) as u64;
                     let needs_row = !job.state.is_final() && job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN;
                     if step.moves_payloads && needs_row && job.absent_bytes == 0 {

@@ -12,16 +12,20 @@
 //!   was installed as a snapshot, and `opening` begins the log after it;
 //! - a snapshot with a corrupt record is not installed.
 
+use raftdeck_jobs::JobId;
 use raftdeck_raft::{Chunk, Index, SnapshotMeta};
 use serde::{Deserialize, Serialize};
-use tokio_rusqlite::rusqlite::Connection;
+use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
+use tracing::warn;
 
 use super::{
     BACKUP, INSTALLING, STATE,
+    copy::copy_rows,
+    damaged_files,
     directory::Files,
     error::StorageError,
     sealed,
-    sqlite::{checkpoint, close, copy_rows, prepare},
+    sqlite::{checkpoint, close, prepare},
     state_store::{self, StateStore},
 };
 use crate::group::Machine;
@@ -32,6 +36,7 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// Releases up to 0.3.0 made these copies to send them.
 const OLD_COPIES: [&str; 2] = ["snapshot.db", "snapshot.db.next"];
 
+const REWRITTEN: &str = "rewritten.db";
 const INCOMING: &str = "incoming.db";
 const INCOMING_OF: &str = "incoming";
 
@@ -62,7 +67,7 @@ fn io(source: std::io::Error) -> StorageError {
 
 /// Removes the copies that an earlier run was sending or installing. One that it was receiving stays.
 pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
-    for name in [INSTALLING, BACKUP, super::set_aside::ASIDE].into_iter().chain(OLD_COPIES) {
+    for name in [INSTALLING, REWRITTEN, BACKUP, super::set_aside::ASIDE].into_iter().chain(OLD_COPIES) {
         for suffix in ["", "-journal", "-wal"] {
             files.remove(&format!("{name}{suffix}")).map_err(io)?;
         }
@@ -83,7 +88,7 @@ pub(super) fn copy_to(
 ) -> Result<(), StorageError> {
     files.remove(name).map_err(io)?;
     let copied = files.connect(name).and_then(|to| {
-        copy_rows(conn, &to, between).map_err(StorageError::sqlite(STATE))?;
+        copy_rows(conn, &to, &[], between)?;
         close(to)
     });
     copied.inspect_err(|_| {
@@ -115,7 +120,7 @@ pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Resu
     Ok(0)
 }
 
-/// Stores a chunk and returns how many bytes are stored now. Ignores a chunk with a wrong checksum.
+/// Stores a chunk and returns how many bytes are stored now. Ignores a chunk with a wrong checksum, or without room.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -123,8 +128,10 @@ pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
     if crc32fast::hash(&chunk.bytes) != chunk.checksum {
         return Ok(chunk.offset);
     }
-    files.write_at(INCOMING, chunk.offset, &chunk.bytes).map_err(io)?;
-    Ok(chunk.offset + chunk.bytes.len() as u64)
+    match files.write_at(INCOMING, chunk.offset, &chunk.bytes) {
+        Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(chunk.offset),
+        written => written.map(|()| chunk.offset + chunk.bytes.len() as u64).map_err(io),
+    }
 }
 
 /// Checks a snapshot that was received completely and prepares it for [`put_in_place`]. Returns the state machine that
@@ -178,6 +185,10 @@ fn adopt(conn: &Connection, store: &StateStore, meta: &SnapshotMeta) -> Result<M
 /// # Errors
 /// A file operation failed: the process must end.
 pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
+    replace_with(conn, files, INSTALLING)
+}
+
+fn replace_with(conn: &mut Connection, files: &dyn Files, name: &str) -> Result<(), StorageError> {
     let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
     // Closing the connection makes a checkpoint too, but does not report whether it failed. After half a checkpoint,
     // the database is corrupt without its write-ahead log, which is removed below.
@@ -187,9 +198,23 @@ pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), Stor
     for suffix in ["-wal", "-journal"] {
         files.remove(&format!("{STATE}{suffix}")).map_err(io)?;
     }
-    files.rename(INSTALLING, STATE).map_err(io)?;
+    files.rename(name, STATE).map_err(io)?;
     *conn = files.connect(STATE)?;
     prepare(conn, STATE, "FULL")
+}
+
+/// Replaces a corrupt state database with a [copy](super::copy) of its rows. Returns false if none can be made.
+pub(super) fn rewrite(conn: &mut Connection, files: &dyn Files, live: &[(JobId, u64)]) -> Result<bool, StorageError> {
+    let copied = files.connect(REWRITTEN).and_then(|copy| {
+        copy_rows(conn, &copy, live, &|| ())?;
+        close(copy)?;
+        files.sync(REWRITTEN).map_err(io)
+    });
+    if let Err(error) = copied {
+        warn!("cannot rewrite the corrupt state database: {error}");
+        return damaged_files::remove(files, REWRITTEN).map(|()| false);
+    }
+    replace_with(conn, files, REWRITTEN).map(|()| true)
 }
 
 /// Replaces the state database with an empty one, and removes its snapshots. Runs on the thread of the database.
@@ -199,13 +224,18 @@ pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), Stor
 pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
     sweep(files)?;
     remove_incoming(files)?;
-    // An empty file is a database too. Its tables are made when the old one has returned its space.
+    // A checkpoint would need space.
+    let error = StorageError::sqlite(STATE);
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(&error)?;
+    close(std::mem::replace(conn, Connection::open_in_memory().map_err(&error)?))?;
+    // An empty file is a database too, and SQLite ignores a write-ahead log beside it.
     files.write_at(INSTALLING, 0, &[]).and_then(|()| files.sync(INSTALLING)).map_err(io)?;
-    put_in_place(conn, files)?;
+    files.rename(INSTALLING, STATE).and_then(|()| files.remove(&format!("{STATE}-wal"))).map_err(io)?;
+    *conn = files.connect(STATE)?;
     state_store::read(conn)?;
     checkpoint(conn)
 }
 
-fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
+pub(super) fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
     [INCOMING, INCOMING_OF].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
 }

@@ -2,10 +2,7 @@
 
 use std::{sync::LazyLock, time::Duration};
 
-use tokio_rusqlite::rusqlite::{
-    self, Connection, Row, ToSql,
-    types::{ToSqlOutput, Value},
-};
+use tokio_rusqlite::rusqlite::{self, Connection, Row, ToSql, types::Value};
 
 use super::{
     STATE,
@@ -21,9 +18,6 @@ pub const STATE_CACHE_BYTES_MAX: u64 = 16 << 20;
 
 /// Enough to read a database from its beginning to its end, as a start does.
 const READ_CACHE_BYTES: u64 = 2 << 20;
-
-/// What a copy does at a time.
-const COPIED_BYTES_MAX: usize = 1 << 20;
 
 /// SQLite makes a checkpoint when the write-ahead log has so many pages of the default size. Commits wait behind its flush, whichever database it is
 /// for, so this is a fifth of SQLite's default.
@@ -53,15 +47,13 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
         conn.pragma_update_and_check(None, pragma, value, |_| Ok(())).or_else(no_row).map_err(&error)
     };
     set("locking_mode", &"EXCLUSIVE")?;
-    // Only a database that has no page yet can be made one that returns free pages (`deletion`). For an older one, this
-    // has no effect: its free pages wait for the next jobs.
-    if file == STATE
-        && conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL
-    {
-        set("auto_vacuum", &INCREMENTAL)?;
-    }
     if file != STATE {
         set("page_size", &LOG_PAGE_BYTES)?;
+    }
+    // Only a database that has no page yet can be made one that returns free pages (`deletion`). For an older one, this
+    // has no effect: its free pages wait for the next jobs.
+    if conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL {
+        set("auto_vacuum", &INCREMENTAL)?;
     }
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
@@ -129,42 +121,14 @@ pub(super) fn close(conn: Connection) -> Result<(), StorageError> {
     conn.close().map_err(|(_, error)| StorageError::sqlite(STATE)(error))
 }
 
-/// Does what `vacuum into` does, and calls `between` after each few rows. The copy is not synced.
-pub(super) fn copy_rows(from: &Connection, to: &Connection, between: &dyn Fn()) -> rusqlite::Result<()> {
-    to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
-    let tx = Transaction::begin(to)?;
-    let objects = |kind: &str| -> rusqlite::Result<Vec<(String, String)>> {
-        let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
-        from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
-    };
-    // An index that is made afterwards would read a whole table without a break. Triggers must not run.
-    let make = |kind| objects(kind)?.iter().try_for_each(|(_, sql)| tx.execute_batch(sql));
-    ["table", "index"].into_iter().try_for_each(make)?;
-    for (name, _) in objects("table")? {
-        between();
-        let mut select = from.prepare(&format!("select * from \"{name}\""))?;
-        let columns = select.column_count();
-        let sql = format!("insert into \"{name}\" values ({})", vec!["?"; columns].join(", "));
-        tx.with_statement(&sql, |insert| {
-            let mut rows = select.query([])?;
-            let mut bytes = 0;
-            while let Some(row) = rows.next()? {
-                for column in 0..columns {
-                    let value = row.get_ref(column)?;
-                    bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
-                    insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
-                }
-                insert.raw_execute()?;
-                if bytes >= COPIED_BYTES_MAX {
-                    bytes = 0;
-                    between();
-                }
-            }
-            Ok(())
-        })?;
-    }
-    ["view", "trigger"].into_iter().try_for_each(make)?;
-    tx.commit()
+/// Returns so many free pages to the file system.
+pub(super) fn vacuum(tx: &Transaction<'_>, pages: i64) -> rusqlite::Result<()> {
+    tx.with_statement(&format!("pragma incremental_vacuum({pages})"), |vacuum| {
+        let mut pages = vacuum.query([])?;
+        // Each row that is read frees a page.
+        while pages.next()?.is_some() {}
+        Ok(())
+    })
 }
 
 /// Reads all rows of a query to the state database. A record that `read` rejects does not end a transaction.

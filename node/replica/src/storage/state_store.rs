@@ -190,11 +190,11 @@ pub(super) fn check(conn: &Connection) -> Result<Checked, StorageError> {
 }
 
 /// The two rows that describe a database.
-struct Head {
+pub(super) struct Head {
     owner: String,
-    applied: u64,
+    pub(super) applied: u64,
     position: Option<Position>,
-    meta: Meta,
+    pub(super) meta: Meta,
 }
 
 /// Whether a closed database has no state, for certain. Does not change it.
@@ -219,7 +219,7 @@ pub(super) fn is_empty(files: &dyn Files) -> bool {
 }
 
 /// `None` if the database was never written.
-fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
+pub(super) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
     let error = StorageError::sqlite(STATE);
     let meta: Option<(String, i64, Vec<u8>)> = conn
         .query_row("select storage_id, applied, record from meta", [], |r| Ok((r.get(0)?, r.get(1)?, r.get(2)?)))
@@ -448,6 +448,15 @@ impl StateStore {
     #[must_use]
     pub fn with_retention(&self, retention: JobSettings) -> StateStore {
         StateStore { retention: Arc::new(retention), ..self.clone() }
+    }
+
+    /// The finished jobs that the rules of this store no longer keep, after a write of so many jobs. It deletes none.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn expired(&self, conn: &Connection, written_jobs: usize) -> Result<Vec<raftdeck_jobs::Expiry>, StorageError> {
+        let Some(meta) = read_meta(conn)? else { return Ok(Vec::new()) };
+        deletion::expired(conn, &self.retention, &meta, written_jobs).map_err(StorageError::sqlite(STATE))
     }
 
     /// The finished jobs under the general rule of retention, with the times of the oldest ones.

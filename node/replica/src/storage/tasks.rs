@@ -3,10 +3,14 @@
 //! There are three kinds of tasks, which may run beside each other. An error means that the disk has failed, and that the
 //! process must end. Corruption is no error: the scheduler decides what follows from it.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
-use raftdeck_raft::{Chunk, GroupId, HardState, Index, LogStart, NodeId, SnapshotId, SnapshotMeta, Write, WriteSeq};
+use raftdeck_jobs::{Expiry, JobId};
+use raftdeck_raft::{
+    Chunk, Entry, GroupId, HardState, Index, LogStart, NodeId, SnapshotId, SnapshotMeta, Write, WriteSeq,
+};
+use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
@@ -41,6 +45,8 @@ pub enum Done {
 pub enum LogTask {
     /// Make these writes durable, as one transaction.
     Append(Vec<Write>),
+    /// Read entries for a follower.
+    Read(RangeInclusive<Index>),
     /// Delete the log of this group.
     Delete,
 }
@@ -48,6 +54,7 @@ pub enum LogTask {
 #[derive(Debug)]
 pub enum LogDone {
     Appended(WriteSeq),
+    Read(Option<Vec<Entry>>),
     /// Term and vote stay.
     Deleted(HardState),
 }
@@ -59,6 +66,9 @@ pub enum StateTask {
     Write {
         changes: Option<Box<(Changes, LogStart)>>,
         is_disk_low: bool,
+        rules: Arc<JobSettings>,
+        /// Whether to look for jobs that the rules no longer keep, as a leader does.
+        finds_expired: bool,
     },
     /// Read the values of keys at these places.
     LoadValues(Vec<u64>),
@@ -76,6 +86,12 @@ pub enum StateTask {
     Repair {
         record: Record,
         copy: Option<(NodeId, Bytes)>,
+    },
+    /// Replace the database with a copy of its rows, unless it is larger than this.
+    Rewrite {
+        bytes_max: u64,
+        /// The ids and digests of the unfinished jobs, if their table may be broken.
+        live: Vec<(JobId, u64)>,
     },
     Freeze,
     Thaw,
@@ -105,6 +121,9 @@ pub enum StateDone {
         has_more: bool,
         /// The size of the write-ahead log.
         wal_bytes: u64,
+        expired: Vec<Expiry>,
+        /// Those of the task.
+        rules: Arc<JobSettings>,
     },
     Loaded {
         places: Vec<u64>,
@@ -125,6 +144,7 @@ pub enum StateDone {
         bytes: u64,
     },
     Installed,
+    Rewritten,
     Recovered(Box<Result<Recovered, Refused>>),
     /// The task has met corruption, and has changed nothing.
     Corrupt(StorageError, Access),
@@ -156,6 +176,8 @@ pub enum FileTask {
     /// Begin or continue to receive a snapshot.
     Begin(SnapshotMeta),
     Store(Chunk),
+    /// Remove what was received.
+    Discard,
     /// Check a snapshot that was received, and load its state.
     Verify(SnapshotMeta),
 }
@@ -184,6 +206,7 @@ pub enum FileDone {
         id: SnapshotId,
         stored: u64,
     },
+    Discarded,
     /// Without a machine, the snapshot was corrupt and is removed.
     Verified {
         meta: SnapshotMeta,
@@ -224,15 +247,18 @@ impl GroupDisk<'_> {
         let GroupDisk { group, files, store, .. } = self;
         let ended = |()| StateDone::Ended;
         match task {
-            StateTask::Write { changes, is_disk_low } => {
+            StateTask::Write { changes, is_disk_low, rules, finds_expired } => {
                 let mut store = StateStore::clone(store);
                 store.returns_all_pages = is_disk_low;
+                store.retention = Arc::clone(&rules);
                 let has_more = match changes.as_deref() {
                     Some((changes, start)) => store.write(conn, changes, start)?,
                     None => store.delete_finished(conn)?,
                 };
                 let changes = changes.map(|written| Box::new(written.0));
-                Ok(StateDone::Written { changes, has_more, wal_bytes: self.wal_bytes()? })
+                let written_jobs = changes.as_ref().map_or(0, |changes| changes.records.jobs.len());
+                let expired = if finds_expired { store.expired(conn, written_jobs)? } else { Vec::new() };
+                Ok(StateDone::Written { changes, has_more, wal_bytes: self.wal_bytes()?, expired, rules })
             }
             StateTask::LoadValues(places) => {
                 let changes = StateStore::key_changes(conn, &places)?;
@@ -250,6 +276,13 @@ impl GroupDisk<'_> {
                 let (peer, copy) = copy.unzip();
                 let verdict = repair::repair(conn, &record, copy.as_deref())?;
                 Ok(StateDone::Checked { record, peer, verdict })
+            }
+            StateTask::Rewrite { bytes_max, .. } if self.size(STATE)? + 2 * self.wal_bytes()? > bytes_max => {
+                warn!("no disk space to rewrite the corrupt state database");
+                Ok(StateDone::Ended)
+            }
+            StateTask::Rewrite { live, .. } => {
+                Ok(if snapshot::rewrite(conn, files, &live)? { StateDone::Rewritten } else { StateDone::Ended })
             }
             StateTask::Freeze => sealed::freeze(conn, files).map(|bytes| StateDone::Frozen { bytes }),
             StateTask::Thaw => sealed::thaw(conn).map(ended),
@@ -297,6 +330,7 @@ impl GroupDisk<'_> {
                 FileDone::Begun { meta, stored, state_bytes: self.size(STATE)? + self.wal_bytes()? }
             }
             FileTask::Store(chunk) => FileDone::Stored { id: chunk.id, stored: snapshot::store(files, &chunk)? },
+            FileTask::Discard => snapshot::remove_incoming(files).map(|()| FileDone::Discarded)?,
             FileTask::Verify(meta) => {
                 let machine = snapshot::make_ready(files, self.store, &meta)?.map(Box::new);
                 FileDone::Verified { meta, machine }

@@ -7,7 +7,7 @@ use raftdeck_access::{
 use raftdeck_jobs::{limits::STEP_MOVES_MAX, *};
 use raftdeck_keys::{Action, LeaseId, Op as KeyOp, Put};
 use raftdeck_machine::SessionOwner;
-use raftdeck_replica::group::{self, audited::Audited};
+use raftdeck_replica::group::{self};
 
 use crate::log::{HOUR_MS, Log, claim, job, long_name, name};
 
@@ -25,6 +25,7 @@ const STEP: usize = STEP_MOVES_MAX as usize;
 pub(crate) const BOUNDED_TABLES: &[&str] = &[
     "audit_ends",
     "cluster_config",
+    "agreed_settings",
     "finished_numbers",
     "key_lease_pauses",
     "key_numbers",
@@ -249,11 +250,10 @@ fn messages_between_groups(log: &mut Log, size: usize) {
 
 fn locks_of_submits(log: &mut Log, size: usize) {
     for number in 0..size {
-        let submit = SubmitWith { jobs: vec![(job(), vec![JobOption::Fence { lock: long_name(number), token: 1 }])] };
-        log.apply(Op::SubmitChecked(SubmitChecked {
-            submit,
-            parents: Parents::default(),
-            lock: Some(LockReading { oldest: 1, index: 0 }),
+        let submit = Submit::with_options(vec![(job(), vec![JobOption::Fence { lock: long_name(number), token: 1 }])]);
+        log.apply(Op::Submit(Submit {
+            read: Some(Readings { parents: Parents::default(), lock: Some(LockReading { oldest: 1, index: 0 }) }),
+            ..submit
         }));
     }
 }
@@ -298,21 +298,21 @@ fn users(log: &mut Log, size: usize) {
             user: user.clone(),
             share: Share { memory_bytes: Some(1 << 20), jobs: Some(5) },
         }));
-        log.apply(Op::Submit(Submit { jobs: vec![job()] }).for_log(Some(&user), |_| true));
+        log.call(group::Call::of(Op::Submit(Submit::of(vec![job()]))).by(&user));
         let grant =
             Grant { queues: [user.clone()].into(), key_prefixes: [user.to_string()].into(), ..Grant::of(Role::Worker) };
         let op =
             group::Op::Users(Box::new(raftdeck_access::Op { user, change: raftdeck_access::Change::Grant(grant) }));
         for trail in Trail::ALL {
             let note = Note { trail, request: vec![7; 200], records_refusal: true };
-            log.apply(group::Op::Audited(Box::new(Audited { note, op: op.clone() })));
+            log.call(group::Call { audit: Some(note.into()), ..group::Call::of(op.clone()) });
         }
     }
 }
 
 fn sessions(log: &mut Log, size: usize) {
     for _ in 0..size {
-        log.apply(Op::OpenSessionFor(SessionOwner::named("shop")));
+        log.apply(Op::OpenSession(SessionOwner::named("shop")));
     }
 }
 

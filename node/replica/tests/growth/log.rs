@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_jobs::{
-    Ack, Acks, Claim, ClaimedJob, JobOption, Name, NewJob, Op, QueueLimits, Reply, SetLimits, SubmitWith,
-};
+use raftdeck_jobs::{Ack, Acks, Claim, ClaimedJob, JobOption, Name, NewJob, Op, QueueLimits, Reply, SetLimits, Submit};
 use raftdeck_machine::LogFormat;
 use raftdeck_replica::group::{self, Command, Machine};
 
@@ -50,7 +48,11 @@ impl Log {
     }
 
     pub(crate) fn apply(&mut self, op: impl Into<group::Op>) -> group::Reply {
-        let command = Command::of(START_MS + self.passed_ms, op, None);
+        self.call(group::Call::of(op))
+    }
+
+    pub(crate) fn call(&mut self, call: group::Call) -> group::Reply {
+        let command = Command::of_call(START_MS + self.passed_ms, call);
         let reply = self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply;
         if let group::Reply::Jobs(reply) = &reply {
             assert_eq!(reply.refusal(), None);
@@ -70,7 +72,7 @@ impl Log {
     }
 
     pub(crate) fn submit(&mut self, count: usize, make: impl Fn(usize) -> (NewJob, Vec<JobOption>)) {
-        self.apply(Op::SubmitWith(SubmitWith { jobs: (0..count).map(make).collect() }).for_log(Some("shop"), |_| true));
+        self.call(group::Call::of(Op::Submit(Submit::with_options((0..count).map(make).collect()))).by("shop"));
     }
 
     pub(crate) fn submit_plain(&mut self, count: usize, make: impl Fn(usize) -> NewJob) {
@@ -82,7 +84,7 @@ impl Log {
     }
 
     pub(crate) fn claim(&mut self, claim: Claim) -> Vec<ClaimedJob> {
-        match self.apply(Op::Claim(claim).for_log(None, |_| true)) {
+        match self.apply(Op::Claim(claim)) {
             group::Reply::Jobs(Reply::Claimed(jobs)) if !jobs.is_empty() => jobs,
             other => panic!("expected jobs, got {other:?}"),
         }

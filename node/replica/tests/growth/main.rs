@@ -9,7 +9,6 @@ mod steps;
 
 use std::collections::BTreeSet;
 
-use raftdeck_machine::Service as _;
 use raftdeck_replica::group::Machine;
 
 use self::{

@@ -4,8 +4,7 @@ use std::{hint::black_box, iter::empty};
 
 use raftdeck_jobs::{Claim, NewJob, Op, PauseQueue, QueueLimits, Register, Submit, WaitingClaims};
 use raftdeck_keys::{Action, Put};
-use raftdeck_machine::{Service as _, SessionOwner, Waitlist as _, visits};
-use raftdeck_replica::group;
+use raftdeck_machine::{Service as _, SessionOwner, visits};
 
 use crate::log::{Log, claim, job};
 
@@ -33,7 +32,7 @@ pub(crate) fn measure(log: &mut Log) -> Vec<(&'static str, u64)> {
     });
     step("a limit", |log| log.limit("default", QueueLimits { running: Some(100_000), ..QueueLimits::default() }));
     step("a pause", |log| drop(log.apply(Op::PauseQueue(PauseQueue { queue: "probe".into(), paused: true }))));
-    step("a new session", |log| drop(log.apply(Op::OpenSessionFor(SessionOwner::named("shop")))));
+    step("a new session", |log| drop(log.apply(Op::OpenSession(SessionOwner::named("shop")))));
     step("a put", |log| {
         drop(log.apply(raftdeck_keys::Op::Do(Action::Put(Put { key: "probe".into(), ..Put::default() }))));
     });
@@ -42,13 +41,15 @@ pub(crate) fn measure(log: &mut Log) -> Vec<(&'static str, u64)> {
 
 fn decide(log: &mut Log) {
     let state = log.machine.service();
-    let submit = Op::Submit(Submit { jobs: vec![job()] }).for_log(Some("shop"), |_| true);
+    let submit = Op::Submit(Submit::of(vec![job()]));
     let idle = Claim { handlers: vec!["idle".into()], ..claim(1) };
     let mut waiting = WaitingClaims::default();
-    for (number, op) in (0..).zip([submit, Op::Claim(claim(1)), Op::Claim(idle)].map(group::Op::from)) {
-        black_box((state.admit(&op, empty()), state.memory_before(&op, u64::MAX), state.unfair_use(&op, u64::MAX)));
+    for (number, op) in (0..).zip([submit, Op::Claim(claim(1)), Op::Claim(idle)]) {
+        black_box(state.jobs.limit_reached(&op, Some("shop"), u64::MAX));
+        black_box(op.as_claim().map(|claim| claim.would_get_nothing(&state.jobs, empty())));
+        black_box(state.memory_before(&op.clone().into(), u64::MAX));
         waiting.insert(number, &op, false);
     }
-    assert_eq!(state.choose_waiting(&waiting, empty(), empty()).len(), 1);
+    assert_eq!(state.jobs.choose_waiting(&waiting, empty(), empty()).len(), 1);
     black_box((state.next_due_ms(), log.machine.overhead_bytes(), state.jobs.statistics("probe", 0, 10)));
 }

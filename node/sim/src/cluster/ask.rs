@@ -6,11 +6,14 @@ use std::time::Duration;
 use raftdeck_jobs::{Job, JobId, JobState, Op, Requeue, Selection, SessionCall};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
+    config::ConfigSources,
     group::{self, Ticket},
     scheduler::{Proposal, Request},
+    storage::StateStore,
     storage::StorageError,
 };
 use raftdeck_shared::query::Query;
+use tokio_rusqlite::rusqlite::Connection;
 
 use super::{Cluster, Node, Steer, event::ClusterEvent};
 use crate::violation::Violation;
@@ -27,6 +30,11 @@ pub(crate) fn is_numbered(ticket: Ticket) -> bool {
 pub(crate) const UNDECLARED: &str = "undeclared";
 
 impl Cluster {
+    /// Whether the answer to a request is among the events that were not taken yet.
+    pub(crate) fn has_answered(&self, request: Ticket) -> bool {
+        self.events.iter().any(|(_, event)| matches!(event, ClusterEvent::Answered(ticket, _) if *ticket == request))
+    }
+
     /// Sends requests without taking a number.
     pub(crate) fn unnumbered<T>(&mut self, send: impl FnOnce(&mut Cluster) -> T) -> T {
         std::mem::swap(&mut self.last_ticket, &mut self.last_unnumbered);
@@ -116,9 +124,17 @@ impl Cluster {
 
     /// Sends an operation whose reply is kept for a program, instead of being an event.
     pub(super) fn ask_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
+        self.propose_for_program(node, Proposal::of(op))
+    }
+
+    pub(crate) fn propose_for_program(
+        &mut self,
+        node: NodeId,
+        proposal: Proposal<group::Op>,
+    ) -> Result<Ticket, Violation> {
         let ticket = self.unnumbered(Cluster::next_ticket);
         self.passed_on.insert(ticket, None);
-        self.enqueue(node, ticket, Proposal::of(op).into())?;
+        self.enqueue(node, ticket, Request::Op(proposal))?;
         self.handle(node, Vec::new()).map(|()| ticket)
     }
 
@@ -136,9 +152,7 @@ impl Cluster {
         for id in node.disk.search(jobs, &query)? {
             let mut lookup = jobs.look_up(id, machine.applied());
             lookup.complete(|id| node.disk.job(id))?;
-            if let Op::Requeue(requeue) = lookup.retry() {
-                failed.push(requeue);
-            }
+            failed.extend(lookup.retry().record);
         }
         Ok(failed)
     }
@@ -158,6 +172,24 @@ impl Cluster {
     /// Reads a job from the state database of a node that is up.
     pub(crate) fn stored_job(&self, node: NodeId, id: JobId) -> Result<Option<Job>, StorageError> {
         self.nodes[&node].disk.job(id)
+    }
+
+    /// `None` if the node is down.
+    pub(crate) fn read_state<T>(&self, node: NodeId, read: impl FnOnce(&Connection, &StateStore) -> T) -> Option<T> {
+        self.nodes[&node].disk.read_state(read)
+    }
+
+    /// Takes the reply that was kept for a program, if it has come.
+    pub(crate) fn take_outcome(&mut self, ticket: Ticket) -> Option<group::Outcome<group::Reply>> {
+        let outcome = self.passed_on.get_mut(&ticket)?.take()?;
+        self.passed_on.remove(&ticket);
+        Some(outcome)
+    }
+
+    pub(crate) fn set_config(&mut self, node: NodeId, config: ConfigSources) {
+        if let Some(up) = self.up_mut(node) {
+            up.scheduler.set_config(config);
+        }
     }
 
     /// Sends any other request to a node.

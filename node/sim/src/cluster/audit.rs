@@ -28,7 +28,7 @@ impl Expected {
         let EntryKind::Command(bytes) = &entry.kind else { return };
         let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
         // A call of a session may have run before.
-        if calls.any(|call| matches!(call.op, Op::Audited(_)) && call.session.is_none()) {
+        if calls.any(|call| call.audit.is_some() && call.session.is_none()) {
             self.0.insert(entry.index.0);
         }
     }

@@ -16,7 +16,7 @@ impl Expected {
     pub(super) fn committed(&mut self, entry: &Entry) {
         let EntryKind::Command(bytes) = &entry.kind else { return };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
-            if let Op::Placement(op) = call.op.bare()
+            if let Op::Placement(op) = &call.op
                 && let raftdeck_placement::Op::Configure(change) = &**op
             {
                 self.0.insert(entry.index.0, change.clone());

@@ -41,6 +41,30 @@ impl Cluster {
         self.network.heal();
     }
 
+    /// Ends the cut of all messages from one node to another.
+    pub(crate) fn heal_one_way(&mut self, from: NodeId, to: NodeId) {
+        self.network.heal_one_way(from, to);
+    }
+
+    /// Gives the messages from one node to another conditions of their own, or those of the network again.
+    pub(crate) fn set_link(&mut self, from: NodeId, to: NodeId, conditions: Option<super::network::NetworkConditions>) {
+        match conditions {
+            Some(conditions) => self.network.links.insert((from, to), conditions),
+            None => self.network.links.remove(&(from, to)),
+        };
+    }
+
+    /// Whether a node runs, and can exchange messages with a majority of its voters.
+    pub(crate) fn reaches_majority(&self, node: NodeId) -> bool {
+        let runs =
+            |id: NodeId| self.nodes.get(&id).and_then(|node| node.up.as_ref()).is_some_and(|up| up.paused.is_none());
+        let is_cut = |from, to| self.network.is_cut(from, to, Traffic::All);
+        let Some(replica) = self.replica(node).filter(|_| runs(node)) else { return false };
+        let voters = &replica.raft().membership().voters;
+        let reached = voters.iter().filter(|voter| runs(**voter) && !is_cut(node, **voter) && !is_cut(**voter, node));
+        2 * reached.count() > voters.len()
+    }
+
     /// Ends the cuts between these nodes.
     pub fn heal_among(&mut self, nodes: &BTreeSet<NodeId>) {
         self.network.heal_among(nodes);
@@ -146,7 +170,7 @@ impl Cluster {
             let raft = replica.raft();
             let is_bound = |m: &Membership| m.voters.iter().all(|n| m.storages.contains_key(n));
             let is_member = !membership.contains(*node) || membership.admits(*node, raft.storage());
-            !raft.is_damaged() && is_member && is_bound(raft.membership())
+            raft.is_whole() && is_member && is_bound(raft.membership())
         };
         let caught_up = |id: &NodeId| self.replica(*id).is_some_and(|r| r.raft().commit() >= self.damaged_at);
         self.nodes.iter().all(is_whole)
@@ -168,8 +192,22 @@ impl Cluster {
         self.drive(id)
     }
 
+    /// Ends a node's process, with a wrong checksum on the last entry that its state database has.
+    pub(crate) fn crash_with_corrupt_old_entry(&mut self, id: NodeId) {
+        if let Some(scheduler) = self.scheduler(id) {
+            self.nodes[&id].disk.corrupt_entry(scheduler.persisted());
+        }
+        self.sync_mark(id);
+        self.crash(id);
+    }
+
+    /// Ends a node's process, and makes its table of finished jobs unreadable.
+    pub fn break_finished_jobs(&mut self, id: NodeId) {
+        self.damage(id, true).into_iter().for_each(crate::disk::corruption::break_finished_jobs);
+    }
+
     /// Flips a bit of a job on a node. Returns false unless that node is up and has stored the job.
-    pub(crate) fn flip_job(&self, id: NodeId, job: JobId) -> bool {
+    pub fn flip_job(&self, id: NodeId, job: JobId) -> bool {
         self.nodes[&id].disk.flip_job(job)
     }
 

@@ -31,14 +31,14 @@ use std::{
     ops::RangeInclusive,
 };
 
-use raftdeck_jobs::JobId;
+use raftdeck_jobs::{JobId, Logged};
 use raftdeck_keys::Span;
 use raftdeck_placement::{Placement, Table};
 use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, StorageId, Write};
 pub use raftdeck_replica::scheduler::Control as Steer;
 use raftdeck_replica::{
     group::{Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket},
-    scheduler::{Pacing, Scheduler},
+    scheduler::{Pacing, Scheduler, SnapshotGate},
     storage::tasks::{LogTask, Task},
 };
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
@@ -57,7 +57,7 @@ use crate::{
 };
 
 /// The start of virtual time in Unix milliseconds.
-const EPOCH_MS: u64 = 1_700_000_000_000;
+pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// The options of a cluster.
 #[derive(Clone, Debug)]
@@ -200,6 +200,7 @@ struct Node {
     /// It started as a new member. Each group has a disk of its own here, so that may be so in one of them.
     joins: bool,
     work: placed::Work,
+    snapshot_gate: SnapshotGate,
 }
 
 /// A simulated cluster.
@@ -318,6 +319,7 @@ impl Cluster {
             first: Default::default(),
             joins: false,
             work: placed::Work::default(),
+            snapshot_gate: SnapshotGate::default(),
         })
     }
 
@@ -532,16 +534,22 @@ impl Cluster {
         self.checks.committed_entries()
     }
 
-    /// The names of the operations on jobs that were committed.
+    /// The names of the forms in which operations on jobs were committed.
     pub(crate) fn committed_operations(&self) -> BTreeSet<String> {
         let commands = self.committed_entries().iter().filter_map(|entry| match &entry.kind {
             EntryKind::Command(bytes) => Command::decode(bytes).ok(),
             EntryKind::Noop | EntryKind::Membership(_) => None,
         });
+        let calls = Vec::from_iter(commands.flat_map(|command| command.calls));
         let mut kinds = HashSet::new();
-        let names = commands.flat_map(|command| command.calls).filter_map(|call| match call.op.bare() {
-            Op::Jobs(op) if kinds.insert(discriminant(op)) => format!("{op:?}").split('(').next().map(String::from),
-            _ => None,
+        let names = calls.iter().filter_map(|call| {
+            let Op::Jobs(op) = &call.op else { return None };
+            let form = Logged::of(op, call.user.as_deref());
+            if kinds.insert(discriminant(&form)) {
+                format!("{form:?}").split('(').next().map(String::from)
+            } else {
+                None
+            }
         });
         names.collect()
     }

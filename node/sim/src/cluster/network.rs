@@ -58,6 +58,8 @@ pub(crate) fn traffic_of(body: &Body) -> Traffic {
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) conditions: NetworkConditions,
+    /// The links that have conditions of their own, by sender and receiver.
+    pub(crate) links: BTreeMap<(NodeId, NodeId), NetworkConditions>,
     /// Sender, receiver and kind of the messages that do not arrive.
     cut: BTreeSet<(NodeId, NodeId, Traffic)>,
     /// For each clogged link, which messages wait there, and those that are waiting.
@@ -71,6 +73,7 @@ impl Network {
     pub(crate) fn new(conditions: NetworkConditions) -> Network {
         Network {
             conditions,
+            links: BTreeMap::new(),
             cut: BTreeSet::new(),
             clogged: BTreeMap::new(),
             kept: VecDeque::new(),
@@ -81,7 +84,8 @@ impl Network {
     /// The deliveries that follow from sending a message, each with its delay in microseconds. There may be none, or
     /// several.
     pub(crate) fn fate(&mut self, envelope: &Envelope, rng: &mut StdRng) -> Vec<(u64, Envelope)> {
-        let NetworkConditions { delay_us, loss, duplicate, replay } = self.conditions.clone();
+        let NetworkConditions { delay_us, loss, duplicate, replay } =
+            self.links.get(&(envelope.from, envelope.to)).unwrap_or(&self.conditions).clone();
         let mut arrivals = Vec::with_capacity(1);
         if rng.random_bool(loss) {
             self.count("message-lost");
@@ -159,6 +163,10 @@ impl Network {
     /// Ends a clog and returns the messages that waited.
     pub(crate) fn unclog(&mut self, from: NodeId, to: NodeId) -> Vec<Envelope> {
         self.clogged.remove(&(from, to)).map(|(_, waiting)| waiting).unwrap_or_default()
+    }
+
+    pub(crate) fn heal_one_way(&mut self, from: NodeId, to: NodeId) {
+        self.cut.remove(&(from, to, Traffic::All));
     }
 
     /// Ends all cuts.

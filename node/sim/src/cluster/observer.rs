@@ -8,7 +8,10 @@ use std::{
 };
 
 use raftdeck_raft::{Envelope, GroupId, NodeId};
-use raftdeck_replica::{codec::observation::to_wire, group::Event};
+use raftdeck_replica::{
+    codec::{message::encode, observation::to_wire, summary},
+    group::Event,
+};
 use raftdeck_scenario::{
     action::ActionKind,
     observer::{Frame, Observer, Update},
@@ -47,6 +50,8 @@ pub(super) struct Watch {
     pub(super) seen: usize,
     pub(super) next_status_us: u64,
     pub(super) last_frame_us: u64,
+    /// The messages since the last frame. They follow the observations that caused them.
+    sent: Vec<wire::SentMessage>,
     pub(super) updates: Vec<Update>,
 }
 
@@ -72,6 +77,7 @@ impl Watch {
             seen: 0,
             next_status_us: 0,
             last_frame_us: 0,
+            sent: Vec::new(),
             updates,
         }
     }
@@ -79,6 +85,21 @@ impl Watch {
     /// A message has reached a node that is up.
     pub(super) fn heard(&mut self, envelope: &Envelope, at_us: u64) {
         self.heard_us.insert((envelope.to, envelope.from), at_us);
+    }
+
+    /// A node has sent a message, which takes so long, or never arrives.
+    pub(super) fn sent(&mut self, envelope: &Envelope, delay_us: Option<u64>) {
+        let delay_ms = u32::try_from(delay_us.unwrap_or_default() / 1000).unwrap_or(u32::MAX);
+        let summary = summary::of_message(&encode(GroupId::FIRST, envelope.clone()));
+        self.sent.extend(summary.map(|summary| wire::SentMessage { delay_ms, lost: delay_us.is_none(), ..summary }));
+    }
+
+    /// Adds the messages since the last frame to the next one.
+    pub(super) fn report_messages(&mut self, at_us: u64) {
+        for message in std::mem::take(&mut self.sent) {
+            let (at_ms, logical) = self.next_number(at_us);
+            self.updates.push(Update::Sent(wire::SentMessage { at_ms, logical, ..message }));
+        }
     }
 
     /// Adds the status of every node to the next frame.

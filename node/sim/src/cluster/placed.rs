@@ -52,6 +52,9 @@ impl Cluster {
     pub(crate) fn switch_on(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<(), Violation> {
         let node = self.add_node(id);
         (node.is_off, node.first) = (false, first.map(|first| first.nodes[&id].first.clone()).unwrap_or_default());
+        if let Some(first) = first {
+            node.snapshot_gate = first.nodes[&id].snapshot_gate.clone();
+        }
         self.start(id)
     }
 
@@ -157,7 +160,7 @@ impl Cluster {
             self.replica(*node).map(|replica| replica.raft()).is_some_and(|raft| {
                 let has_caught_up = raft.commit() >= self.damaged_at.max(leader.raft().log().membership_index());
                 has_caught_up
-                    && !raft.is_damaged()
+                    && raft.is_whole()
                     && raft.membership() == membership
                     && membership.admits(*node, raft.storage())
             })

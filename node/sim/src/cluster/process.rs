@@ -109,8 +109,18 @@ impl Cluster {
         let mut guard = Guard::new([], &KeySettings::default());
         guard.is_unlisted = |handler| !handler.starts_with(UNDECLARED);
         let tick_ms = self.tick_us / 1000;
-        let settings =
-            Settings { group: self.group, has_other_groups, raft: config, tick_ms, retention, guard, budget, pacing };
+        let settings = Settings {
+            group: self.group,
+            has_other_groups,
+            raft: config,
+            tick_ms,
+            retention,
+            guard,
+            config: None,
+            budget,
+            snapshot_gate: node.snapshot_gate.clone(),
+            pacing,
+        };
         let machine = if started.machine.applied() == 0 { new_machine(self.group) } else { started.machine };
         node.run += 1;
         node.up = Some(Up {

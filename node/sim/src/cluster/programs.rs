@@ -31,8 +31,7 @@ impl Cluster {
 
     /// Takes the reply to such an operation; `None` if it was refused.
     pub(crate) fn passed_on_reply(&mut self, ticket: Ticket) -> Poll<Option<Reply>> {
-        let Some(outcome) = self.passed_on.get_mut(&ticket).and_then(Option::take) else { return Poll::Pending };
-        self.passed_on.remove(&ticket);
+        let Some(outcome) = self.take_outcome(ticket) else { return Poll::Pending };
         Poll::Ready(if let Ok(Applied { reply: group::Reply::Keys(reply), .. }) = outcome {
             Some(*reply)
         } else {

@@ -51,25 +51,26 @@ impl Cluster {
         }
     }
 
-    /// A node is about to delete its log. A voter may do so only to be refilled, and only if a majority without it is undamaged.
+    /// A node is about to delete its log. No voter may.
     pub(super) fn check_deletion(&mut self, id: NodeId) -> Result<(), Violation> {
-        let scheduler = self.scheduler(id).expect("the node is up");
-        let (raft, health) = (scheduler.replica().raft(), scheduler.health());
-        let is_resync = health.is_corrupt || health.lacks_room_for.is_some();
-        if let Some(members) =
-            self.committed_membership().filter(|members| !raft.is_superseded() && members.counts(id, raft.storage()))
-        {
-            let is_whole = |node| node != id && self.replica(node).is_none_or(|other| !other.raft().is_damaged());
-            if !is_resync || !members.majority_of(is_whole) {
-                return Err(Violation::VoterDeleted { node: id });
-            }
+        if self.membership_that_counts(id).is_some() {
+            return Err(Violation::VoterDeleted { node: id });
         }
-        if is_resync {
-            self.note_damage(id, false);
-        } else {
-            self.checks.note_damage(id);
-        }
+        self.checks.note_damage(id);
         Ok(())
+    }
+
+    /// A node is about to delete its state. A voter may do so only if a majority without it has what it has compacted.
+    pub(super) fn check_dropped_state(&self, id: NodeId) -> Result<(), Violation> {
+        let start = self.replica(id).expect("the node is up").raft().log().start();
+        let Some(members) = self.membership_that_counts(id) else { return Ok(()) };
+        let has_history = |node| node != id && self.nodes[&node].disk.has(start.index, start.term);
+        if members.majority_of(has_history) { Ok(()) } else { Err(Violation::VoterDeleted { node: id }) }
+    }
+
+    fn membership_that_counts(&self, id: NodeId) -> Option<&Membership> {
+        let raft = self.replica(id)?.raft();
+        self.committed_membership().filter(|members| !raft.is_superseded() && members.counts(id, raft.storage()))
     }
 
     /// Asks a node to continue the group. Returns whether it does.

@@ -212,7 +212,12 @@ impl Cluster {
         if self.network.hold_up(envelope) {
             return Ok(());
         }
-        for (delay_us, envelope) in self.network.fate(envelope, &mut self.rng) {
+        let arrivals = self.network.fate(envelope, &mut self.rng);
+        if let Some(watch) = &mut self.watch {
+            let own = arrivals.iter().find(|(_, arriving)| arriving == envelope && self.network.passes(envelope));
+            watch.sent(envelope, own.map(|(delay_us, _)| *delay_us));
+        }
+        for (delay_us, envelope) in arrivals {
             if let Some(node) = self.nodes.get_mut(&envelope.to) {
                 node.is_needed = true;
                 node.work.messages += u64::from(traffic_of(&envelope.body) != Traffic::Heartbeats);

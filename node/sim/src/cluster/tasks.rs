@@ -62,7 +62,8 @@ impl Cluster {
             }
             Task::Log(LogTask::Delete) => self.check_deletion(id)?,
             Task::State(StateTask::MoveAside { .. }) => self.note_damage(id, true),
-            Task::State(_) | Task::File(_) => {}
+            Task::State(StateTask::Clear) => self.check_dropped_state(id)?,
+            Task::Log(LogTask::Read(_)) | Task::State(_) | Task::File(_) => {}
         }
         match self.perform(id, task) {
             Ok(done) => {

@@ -100,6 +100,7 @@ pub(crate) fn message(envelope: &Envelope) -> String {
             format!("{term} append of {count} after {}, committed {commit}", index(*prev))
         }
         Body::Appended { index, .. } => format!("{term} has {index} on disk"),
+        Body::Rejected(Rejection { wants_snapshot: Some(index), .. }) => format!("needs a snapshot as of {index}"),
         Body::Rejected(Rejection { prev, hint, .. }) => {
             format!("{term} conflict at {prev}, may match at {}", index(*hint))
         }

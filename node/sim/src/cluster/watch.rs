@@ -13,13 +13,16 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_raft::NodeId;
-use raftdeck_replica::status::{BusiestQueues, replica_status};
+use raftdeck_replica::{
+    codec::summary,
+    status::{BusiestQueues, replica_status},
+};
 use raftdeck_scenario::{
     action::ActionKind,
     messages::Traffic,
     observer::{NodeView, Observer, Update},
 };
-use raftdeck_shared::wire;
+use raftdeck_shared::wire::{self, fault_spec::Fault};
 
 use super::{Cluster, Node, event::TICK_US, observer::Watch, transcript};
 
@@ -65,6 +68,7 @@ impl Cluster {
             watch.happened(*at_us, event, &mut changed);
         }
         watch.seen = self.events.len();
+        watch.report_messages(self.now_us);
         let is_due = self.now_us >= watch.next_status_us;
         if is_due {
             watch.next_status_us = self.now_us + STATUS_EVERY_US;
@@ -111,6 +115,8 @@ impl Cluster {
     fn view(&self, id: NodeId, watch: &Watch) -> Option<NodeView> {
         let node = self.nodes.get(&id)?;
         let mut status = self.status(id)?;
+        let up = node.up.as_ref()?;
+        status.entries = summary::of_last_entries(up.scheduler.replica().raft());
         status.name = id.to_string();
         status.cluster_id = CLUSTER.into();
         status.boot_id = format!("run {}", node.run);
@@ -128,10 +134,12 @@ impl Cluster {
             peer.link = link.into();
             peer.heard_ms = watch.heard_us.get(&(id, other)).map(|at| (self.now_us - at) / 1000);
         }
-        let both_ways = |peer: NodeId| self.network.is_cut(peer, id, Traffic::All);
-        let (whole, part): (Vec<_>, Vec<_>) =
-            self.network.cuts(id).partition(|(to, traffic)| *traffic == Traffic::All && both_ways(*to));
-        status.faults = whole.into_iter().map(|(to, _)| cut(id, to)).collect();
+        let (whole, part): (Vec<_>, Vec<_>) = self.network.cuts(id).partition(|(_, traffic)| *traffic == Traffic::All);
+        status.faults =
+            whole.into_iter().map(|(to, _)| cut(id, to, self.network.is_cut(to, id, Traffic::All))).collect();
+        if up.paused.is_some() {
+            status.faults.push(lasting(id.0, Fault::Pause(wire::PauseFault {})));
+        }
         let mut faults = node.faults();
         faults.extend(
             part.into_iter().map(|(to, traffic)| (Some(to), format!("{} are lost", transcript::traffic(traffic)))),
@@ -146,9 +154,6 @@ impl Node {
     /// The faults of the node itself.
     fn faults(&self) -> Vec<(Option<NodeId>, String)> {
         let mut faults = Vec::new();
-        if self.up.as_ref().is_some_and(|up| up.paused.is_some()) {
-            faults.push("paused".to_owned());
-        }
         if self.disk_held {
             faults.push("disk stalled".into());
         }
@@ -165,9 +170,17 @@ impl Node {
     }
 }
 
-/// A link that is cut in both directions, as a node reports it. It has no end time, because the scenario ends it.
-fn cut(at: NodeId, peer: NodeId) -> wire::Fault {
-    let fault = Some(wire::fault_spec::Fault::Cut(wire::CutFault { peer: peer.0 }));
-    let id = at.min(peer).0 * 100 + at.max(peer).0;
-    wire::Fault { id, spec: Some(wire::FaultSpec { fault }), left_ms: u64::MAX, ..Default::default() }
+/// A link that is cut, as a node reports it.
+fn cut(at: NodeId, peer: NodeId, is_both_ways: bool) -> wire::Fault {
+    let fault = if is_both_ways {
+        Fault::Cut(wire::CutFault { peer: peer.0 })
+    } else {
+        Fault::OneWayCut(wire::OneWayCutFault { peer: peer.0 })
+    };
+    lasting(at.min(peer).0 * 100 + at.max(peer).0, fault)
+}
+
+/// A fault without an end time, because the scenario ends it.
+fn lasting(id: u64, fault: Fault) -> wire::Fault {
+    wire::Fault { id, spec: Some(wire::FaultSpec { fault: Some(fault) }), left_ms: u64::MAX, ..Default::default() }
 }

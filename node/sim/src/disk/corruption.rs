@@ -21,10 +21,21 @@ pub(crate) fn flip_used_bit(drive: &Drive, rng: &mut impl Rng) {
 
 /// Gives the first page of the finished jobs a type that SQLite does not know.
 pub(crate) fn break_finished_jobs(drive: &Drive) {
-    let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'finished'";
-    if let Ok(byte) = after_checkpoint(drive, |conn| conn.query_row(sql, [], |row| row.get::<_, u32>(0))) {
+    if let Ok(byte) = after_checkpoint(drive, first_byte_of_finished) {
         drive.flip(STATE, byte as usize, 7);
     }
+}
+
+/// The same through the connection of a running node.
+pub(crate) fn break_finished_jobs_in_use(drive: &Drive, conn: &Connection) -> rusqlite::Result<()> {
+    conn.execute_batch("pragma wal_checkpoint(truncate); pragma shrink_memory")?;
+    drive.flip(STATE, first_byte_of_finished(conn)? as usize, 7);
+    Ok(())
+}
+
+fn first_byte_of_finished(conn: &Connection) -> rusqlite::Result<u32> {
+    let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'finished'";
+    conn.query_row(sql, [], |row| row.get(0))
 }
 
 /// Flips a bit of a job through the connection of a running node: in its long payload, or else in its record. Returns whether the

@@ -198,6 +198,10 @@ impl Disk {
         open.state.job(&open.state_conn, id)
     }
 
+    pub(crate) fn read_state<T>(&self, read: impl FnOnce(&Connection, &StateStore) -> T) -> Option<T> {
+        self.open.as_ref().map(|open| read(&open.state_conn, &open.state))
+    }
+
     /// The values of keys at these places.
     pub(crate) fn values(&self, places: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
         let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, places)?;
@@ -207,6 +211,12 @@ impl Disk {
     /// See [`corruption::flip_job`].
     pub(crate) fn flip_job(&self, job: JobId) -> bool {
         self.open.as_ref().is_some_and(|open| corruption::flip_job(&open.state_conn, job.0.cast_signed()) == Ok(true))
+    }
+
+    pub(crate) fn corrupt_entry(&self, index: Index) {
+        let open = self.open.as_ref().expect("the node is up");
+        let sql = "update entries set crc = crc + 1 where key % (1 << 48) = ?";
+        open.log_conn.execute(sql, [index.0.cast_signed()]).expect("the disk works");
     }
 
     /// Syncs the mark, if the node is up.
@@ -222,7 +232,7 @@ impl Disk {
     /// Performs a task of the scheduler. Sometimes the process ends in the middle of replacing its replica.
     pub(crate) fn perform(&mut self, group: GroupId, task: Task) -> Result<Done, StorageError> {
         let operations = match task {
-            Task::Log(LogTask::Delete) => 4 * OPERATIONS_MAX,
+            Task::Log(LogTask::Delete) | Task::State(StateTask::Clear) => 4 * OPERATIONS_MAX,
             Task::State(StateTask::Recover(_)) => 8 * OPERATIONS_MAX,
             _ => 0,
         };
@@ -235,6 +245,9 @@ impl Disk {
         let disk = GroupDisk { group, files, store: &open.state, chunk_bytes: CHUNK_BYTES };
         Ok(match task {
             Task::Log(LogTask::Append(writes)) => Done::Log(LogDone::Appended(self.write(&writes)?)),
+            Task::Log(LogTask::Read(indexes)) => {
+                Done::Log(LogDone::Read(open.log.read(&open.log_conn, GroupId::FIRST, &indexes)))
+            }
             Task::Log(LogTask::Delete) => {
                 self.held = std::mem::take(&mut self.holds);
                 Done::Log(LogDone::Deleted(open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?))

@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Courier, HistoryKind, IfFailed, JobEvent, JobId, JobOption,
-    JobState, Jobs, LockReading, Lookup, NewJob, Op, Parcel, Parent, Parents, Relay, Reply, Resume, RetryOutcome,
-    SessionCall, SessionId, Submit, SubmitChecked, SubmitWith, Trim,
+    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Courier, Expiry, HistoryKind, IfFailed, JobEvent, JobId,
+    JobOption, JobState, Jobs, LockReading, Lookup, NewJob, Op, Parcel, Parent, Parents, Queues, Readings, Relay,
+    Reply, Resume, Retry, RetryOutcome, SessionCall, SessionId, Submit, Trim,
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::{Applied, Event, Machine, Ticket};
@@ -155,7 +155,7 @@ impl Across {
             (self.rng.random_range(1..groups.len()), self.parents.keys().rev().take(4).choose(&mut self.rng).copied());
         let home = parent.map_or(at, place);
         let (at, op, purpose) = match (self.rng.random_range(0..20), parent) {
-            (0..3, _) | (_, None) => (at, Op::Submit(Submit { jobs: vec![job(PARENT)] }), Purpose::Parent),
+            (0..3, _) | (_, None) => (at, Op::Submit(Submit::of(vec![job(PARENT)])), Purpose::Parent),
             (3..10, Some(parent)) => return self.submit_child(groups, at, parent),
             (10..12, Some(job)) => (home, Op::Cancel(Cancel { job }), Purpose::Other),
             (12..14, _) => {
@@ -174,7 +174,7 @@ impl Across {
             }
             (16..18, _) => {
                 let event = JobOption::Event(format!("late-{}", self.rng.random::<u32>()).into());
-                (at, Op::SubmitWith(SubmitWith { jobs: vec![(job(CHILD), vec![event])] }), Purpose::Waiter)
+                (at, Op::Submit(Submit::with_options(vec![(job(CHILD), vec![event])])), Purpose::Waiter)
             }
             (18, _) => {
                 (at, Op::JoinSession(SessionId::shared(SessionId(0).owner(), self.rng.random())), Purpose::Other)
@@ -183,7 +183,13 @@ impl Across {
                 let now_ms = leader(&groups[at]).map_or(0, |(_, machine)| machine.now_ms());
                 let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
                 self.may_delete(at, before_ms);
-                (at, Op::Trim(Trim { before_ms }), Purpose::Other)
+                let expiry = Expiry { queues: Queues::AllBut(BTreeSet::new()), through_seq: 0, before_ms };
+                // The first is how a log with older members has it.
+                let trim = match before_ms % 3 {
+                    0 => Trim::before(before_ms),
+                    _ => Trim { before_ms: 0, expiries: vec![expiry] },
+                };
+                (at, Op::Trim(trim), Purpose::Other)
             }
         };
         self.delay(groups, Later::Request(at, op, None, purpose));
@@ -199,7 +205,7 @@ impl Across {
         let index = leader(&groups[at]).map_or(0, |(_, machine)| machine.applied());
         let lock = self.rng.random_bool(0.2).then(|| LockReading { oldest: self.rng.random_range(1..4), index });
         options.extend(lock.map(|lock| JobOption::Fence { lock: PARENT.into(), token: lock.oldest }));
-        let submit = SubmitWith { jobs: vec![(job(CHILD), options)] };
+        let submit = Submit::with_options(vec![(job(CHILD), options)]);
         let call = self.sessions.get_mut(&at).map(|call| {
             call.seq += 1;
             *call
@@ -214,7 +220,7 @@ impl Across {
         attempts.retain(|parents| place(parent) != at || !parents.states.is_empty());
         for parents in attempts {
             let has_result = call.is_none() && !parents.results.is_empty();
-            let op = Op::SubmitChecked(SubmitChecked { submit: submit.clone(), parents, lock });
+            let op = Op::Submit(Submit { read: Some(Readings { parents, lock }), ..submit.clone() });
             self.delay(groups, Later::Request(at, op, call, Purpose::Child { parent, if_failed, call, has_result }));
         }
     }
@@ -224,12 +230,15 @@ impl Across {
         let lookup = leader(group)
             .and_then(|(node, machine)| completed(group, node, machine.service().jobs.look_up(job, machine.applied())));
         let op = match lookup.map(|lookup| lookup.retry_unless_blocked()) {
-            Some(Op::Requeue(requeue)) => {
+            Some(Retry { record: Some(requeue), .. }) => {
                 let parents =
                     Vec::from_iter(requeue.job.options.parents().filter_map(|parent| read_parent(groups, parent)));
-                Op::Resume(Resume { requeue, parents: Parents::from_iter(&parents), force: false })
+                Op::Retry(Retry {
+                    resume: Some(Resume { parents: Parents::from_iter(&parents), force: false }),
+                    ..requeue.into()
+                })
             }
-            Some(op) if self.parents.contains_key(&job) => op,
+            Some(retry) if self.parents.contains_key(&job) => Op::Retry(retry),
             _ => return,
         };
         self.delay(groups, Later::Request(place(job), op, None, Purpose::Retry(job)));

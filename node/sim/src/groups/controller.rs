@@ -1,11 +1,13 @@
 //! Runs a controller on each node that takes itself for the leader of group 1, as `node/src/runtime/controller.rs` does.
 
+use std::collections::BTreeMap;
+
 use raftdeck_placement::{Op, Patience, Survey, report};
-use raftdeck_raft::NodeId;
+use raftdeck_raft::{NodeId, Term};
 use raftdeck_replica::group::Ticket;
 use rand::{RngExt as _, rngs::StdRng};
 
-use super::nodes::Nodes;
+use super::{nodes::Nodes, nodes::STEP_MS};
 use crate::violation::Violation;
 
 const SURVEY_EVERY_MS: u64 = 200;
@@ -76,5 +78,23 @@ impl Controller {
             self.sleeps_until_ms = now_ms + takes_ms;
         }
         Ok(())
+    }
+}
+
+/// The controllers of a cluster in which every node has every group, so that no replica moves.
+#[derive(Default)]
+pub(super) struct Controllers(BTreeMap<(NodeId, Term), Controller>);
+
+impl Controllers {
+    pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<(), Violation> {
+        if nodes.groups.len() == 1 {
+            return Ok(());
+        }
+        let first = nodes.first();
+        let Some(leader) = first.leader().and_then(|node| Some((node, first.replica(node)?.raft().term()))) else {
+            return Ok(());
+        };
+        let controller = self.0.entry(leader).or_insert_with(|| Controller::new(leader.0, nodes.now_ms()));
+        controller.step(nodes, Patience { tick_ms: STEP_MS, silent_after_ms: 600, dead_after_ms: 3_600_000 }, rng)
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod endurance;
 mod laws;
 mod nodes;
 mod operator;
+pub(crate) mod requests;
 mod routines;
 
 use std::{

@@ -83,6 +83,16 @@ impl Nodes {
             .any(|id| self.first_table.nodes().contains_key(&id) && !without.contains(&id) && has_log(id))
     }
 
+    pub(super) fn drives(&self, node: NodeId) -> impl Iterator<Item = &Drive> {
+        self.groups.iter().filter_map(move |group| group.drive(node))
+    }
+
+    /// For the next step, each group of a node finds the free space of one disk of this size.
+    pub(super) fn share_disk(&self, node: NodeId, bytes: usize) {
+        let free_bytes = bytes.saturating_sub(self.drives(node).map(Drive::used_bytes).sum());
+        self.drives(node).for_each(|drive| drive.limit(Some(drive.used_bytes() + free_bytes)));
+    }
+
     pub(super) fn first(&self) -> &Cluster {
         &self.groups[0]
     }

@@ -121,7 +121,7 @@ fn readiness(group: &Cluster) -> Readiness {
     let commit = newest.map_or(Index(0), |replica| replica.raft().commit());
     let ready = replicas().map(|replica| replica.raft()).filter(|raft| {
         let keeps_up = raft.in_touch() && raft.commit().0 + BEHIND_MAX >= commit.0;
-        keeps_up && !raft.is_damaged() && members.admits(raft.id(), raft.storage())
+        keeps_up && raft.is_whole() && members.admits(raft.id(), raft.storage())
     });
     Readiness {
         group: group.group(),

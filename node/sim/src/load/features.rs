@@ -11,7 +11,7 @@ use std::{
 use raftdeck_jobs::{
     ChangeJob, ChangeSchedule, Claim, Condition, Free, FreeCursor, Heartbeat, HistoryKind, Holding, IfExists, IfFailed,
     Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply,
-    ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, SubmitWith, Unique, Until,
+    ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, Unique, Until,
 };
 use raftdeck_machine::SessionOwner;
 use raftdeck_raft::NodeId;
@@ -101,7 +101,7 @@ impl Features {
                     change: if rng.random_bool(0.3) { JobChange::Terminate } else { usual },
                 })
             }
-            (1..9, parent) => Op::SubmitWith(submit(parent.as_deref(), rng)),
+            (1..9, parent) => Op::Submit(submit(parent.as_deref(), rng)),
             // The worker before may be quiet by now.
             (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
             (12, _) => return (claim(worker), Some(USERS[0])),
@@ -109,7 +109,7 @@ impl Features {
                 let heartbeat = Heartbeat { leases: of_ann.take(1).collect(), lease_ms: LEASE_MS_MAX };
                 return (Op::Heartbeat(heartbeat), USERS.into_iter().choose(rng));
             }
-            (14, _) => return (Op::OpenSession, USERS.into_iter().choose(rng)),
+            (14, _) => return (Op::OPEN_SESSION, USERS.into_iter().choose(rng)),
             (15, _) => Op::SendEvent(SendEvent { event: EVENT.into() }),
             (16..18, _) if jobs.workers().any(|(name, ..)| name == worker) => {
                 self.worker += 1;
@@ -122,10 +122,10 @@ impl Features {
             (18, _) => {
                 let handler =
                     format!("{UNDECLARED}-{}", if rng.random_bool(0.5) { "known" } else { "mistyped" }).into();
-                Op::Submit(Submit { jobs: vec![NewJob { handler, queue: UNDECLARED.into(), ..NewJob::default() }] })
+                Op::Submit(Submit::of(vec![NewJob { handler, queue: UNDECLARED.into(), ..NewJob::default() }]))
             }
             (22..25, parent) if jobs.share(USERS[0]).jobs.is_some() => {
-                return (Op::SubmitWith(submit(parent.as_deref(), rng)), Some(USERS[0]));
+                return (Op::Submit(submit(parent.as_deref(), rng)), Some(USERS[0]));
             }
             (25, _) if rng.random_bool(0.7) => {
                 let from =
@@ -179,7 +179,7 @@ impl Features {
             (Op::ChangeSchedule(change), Reply::Scheduled(Ok(_))) if change.name == self.schedule_name() => {
                 self.paused.get_or_insert(applied.index.0);
             }
-            (Op::SubmitWith(submit), Reply::Submitted(Ok(made))) => {
+            (Op::Submit(submit), Reply::Submitted(Ok(made))) => {
                 if let [JobOption::After { job, .. }] = submit.jobs[0].1[..] {
                     self.parents.insert(made[0].id, job);
                 }
@@ -275,7 +275,7 @@ fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'stati
 }
 
 /// A few jobs with the same option.
-fn submit(parent: Option<&Job>, rng: &mut StdRng) -> SubmitWith {
+fn submit(parent: Option<&Job>, rng: &mut StdRng) -> Submit {
     let key = Name::from(format!("k{}", rng.random_range(0..3)));
     let option = match (rng.random_range(0..7), parent) {
         (0, Some(parent)) => JobOption::After { job: parent.id, if_failed: IfFailed::Cancel },
@@ -287,5 +287,5 @@ fn submit(parent: Option<&Job>, rng: &mut StdRng) -> SubmitWith {
         _ => JobOption::Key(key),
     };
     let job = NewJob { queue: OWN.into(), handler: OWN.into(), ..NewJob::default() };
-    SubmitWith { jobs: vec![(job, vec![option]); rng.random_range(1..3)] }
+    Submit::with_options(vec![(job, vec![option]); rng.random_range(1..3)])
 }

@@ -3,7 +3,7 @@
 
 mod bulk;
 mod features;
-mod operator;
+pub(crate) mod operator;
 mod promises;
 mod settle;
 pub(crate) mod watchers;
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
     Ack, Acks, Claim, Failure, Failures, Heartbeat, JobId, Lease, LeaseToken, NewJob, Op, Progress, Release, Reply,
-    Report, SessionCall, SessionRefusal, Snooze, Submit,
+    Report, SessionCall, SessionRefusal, Submit,
 };
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -129,7 +129,7 @@ impl Workload {
         let op = self.op(rng);
         let (shown, asked) = (op.leases().iter().map(|lease| (lease.job, lease.token)).collect(), op.clone());
         let keys = match &op {
-            Op::Submit(Submit { jobs }) => jobs.iter().map(|job| job.idempotency_key.clone()).collect(),
+            Op::Submit(_) => op.new_jobs().map(|job| job.idempotency_key.clone()).collect(),
             _ => Vec::new(),
         };
         let waits = matches!(op, Op::Claim(_)) && rng.random_bool(0.5);
@@ -150,7 +150,7 @@ impl Workload {
     /// Submits one job to a node, to be run after a delay.
     pub(crate) fn submit_delayed(cluster: &mut Cluster, node: NodeId, delay_ms: u64) -> Result<(), Violation> {
         let job = NewJob { handler: "echo".into(), delay_ms, ..NewJob::default() };
-        cluster.request(node, Op::Submit(Submit { jobs: vec![job] })).map(drop)
+        cluster.request(node, Op::Submit(Submit::of(vec![job]))).map(drop)
     }
 
     fn op(&mut self, rng: &mut StdRng) -> Op {
@@ -158,7 +158,7 @@ impl Workload {
         let newest = if rng.random_bool(0.5) { 5 } else { usize::MAX };
         let lease = self.leases.iter().rev().take(newest).copied().choose(rng);
         match (rng.random_range(0..13_u8), lease) {
-            (0..4, _) | (6.., None) => Op::Submit(Submit { jobs: self.new_jobs(rng) }),
+            (0..4, _) | (6.., None) => Op::Submit(Submit::of(self.new_jobs(rng))),
             (4..6, _) => Op::Claim(Claim {
                 worker: "w".into(),
                 queues: Vec::new(),
@@ -179,8 +179,8 @@ impl Workload {
                 Op::Report(Report { lease: Lease { job, token }, progress: Box::new(progress) })
             }
             (11, Some((job, token))) => {
-                let release = Release { leases: vec![Lease { job, token }] };
-                if rng.random_bool(0.5) { Op::Release(release) } else { Op::Snooze(Snooze { release, delay_ms: 300 }) }
+                let delay_ms = if rng.random_bool(0.5) { 0 } else { 300 };
+                Op::Release(Release { leases: vec![Lease { job, token }], delay_ms })
             }
             (12.., Some((job, token))) => Op::Fail(Failures {
                 failures: vec![Failure {
@@ -221,10 +221,10 @@ impl Workload {
     fn call(&mut self, cluster: &mut Cluster, node: NodeId, caller: usize) -> Result<(), Violation> {
         let call = self.callers[caller].call;
         let op = match call {
-            None => Op::OpenSession,
+            None => Op::OPEN_SESSION,
             Some(SessionCall { session, seq }) => {
                 let payload = format!("{session}-{seq}").into();
-                Op::Submit(Submit { jobs: vec![NewJob { handler: ONLY_CALLED.into(), payload, ..NewJob::default() }] })
+                Op::Submit(Submit::of(vec![NewJob { handler: ONLY_CALLED.into(), payload, ..NewJob::default() }]))
             }
         };
         let asked = op.clone();

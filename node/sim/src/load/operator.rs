@@ -100,9 +100,9 @@ impl Operator {
             3..6 => self.set(cluster, node, false),
             6..9 => {
                 let waits = |job: &Job| matches!(job.state, JobState::Scheduled | JobState::Retryable);
-                self.on_live(cluster, node, waits, |job| Op::Retry(Retry { job }))
+                self.on_live(cluster, node, waits, |job| Op::Retry(Retry::of(job)))
             }
-            9..11 => self.on_live(cluster, node, |_| true, |job| Op::Retry(Retry { job })),
+            9..11 => self.on_live(cluster, node, |_| true, |job| Op::Retry(Retry::of(job))),
             11..13 => self.purge(cluster, node),
             13..16 => self.on_live(cluster, node, |_| true, |job| Op::Cancel(Cancel { job })),
             16..21 => self.requeue(cluster, node),
@@ -125,7 +125,7 @@ impl Operator {
         let surplus = self.read.len().saturating_sub(READ_MAX);
         self.read.drain(..surplus);
         match self.read.iter().choose(&mut self.rng) {
-            Some(requeue) => cluster.request(node, Op::Requeue(requeue.clone())).map(drop),
+            Some(requeue) => cluster.request(node, Op::Retry(requeue.clone().into())).map(drop),
             None => Ok(()),
         }
     }

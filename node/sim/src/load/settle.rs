@@ -58,7 +58,7 @@ impl Cluster {
             if !same {
                 return Err(format!("{id} differs from its leader {leader}"));
             }
-            if replica.raft().is_damaged() {
+            if !replica.raft().is_whole() {
                 return Err(format!("{id} is damaged"));
             }
         }

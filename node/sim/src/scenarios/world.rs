@@ -1,5 +1,7 @@
 //! A simulated cluster as the world of a scenario.
 
+mod shell;
+
 use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
@@ -53,6 +55,8 @@ pub(crate) struct Simulated {
     load: Option<(u64, u64)>,
     /// The clocks that were set: speed in percent, and milliseconds ahead.
     clocks: BTreeMap<NodeId, (u64, i64)>,
+    /// The faults of shell commands, each with the time of its end.
+    timed: BTreeMap<shell::Timed, u64>,
 }
 
 impl Simulated {
@@ -68,12 +72,24 @@ impl Simulated {
             answers: BTreeMap::new(),
             load: None,
             clocks: BTreeMap::new(),
+            timed: BTreeMap::new(),
         })
     }
 
     /// Lets time pass, at most until something happens. Runs the programs and submits the jobs of the load when they are due.
     /// Returns whether it is as late as it was to become.
     fn advance(&mut self, until_us: u64) -> Result<bool, Violation> {
+        let Some(end_us) = self.timed.values().copied().min().filter(|end_us| *end_us <= until_us) else {
+            return self.advance_clients(until_us);
+        };
+        if self.advance_clients(end_us)? {
+            self.end_faults(|_, until_us| until_us <= end_us)?;
+        }
+        Ok(false)
+    }
+
+    /// As [`Simulated::advance`], for a time in which no fault ends.
+    fn advance_clients(&mut self, until_us: u64) -> Result<bool, Violation> {
         let next_us = self.load.map_or(u64::MAX, |(_, next_us)| next_us);
         if let Some(due_us) = self.programs.due_us.filter(|due_us| *due_us <= until_us.min(next_us)) {
             if self.cluster.run_to_event(due_us)? {
@@ -100,7 +116,7 @@ impl Simulated {
                 return Ok(());
             }
             Request::Session(who) => {
-                let opened_by = self.cluster.request(node, Op::OpenSession)?;
+                let opened_by = self.cluster.request(node, Op::OPEN_SESSION)?;
                 self.sessions.insert(who.clone(), Session { opened_by, id: None, calls: 0 });
                 return Ok(());
             }
@@ -189,6 +205,16 @@ impl Simulated {
             NodeAction::Lose => self.damaged(node).lose(),
         }
         Ok(())
+    }
+
+    fn set_clock(&mut self, node: NodeId, setting: ClockSetting) {
+        let (rate, ahead_ms) = self.clocks.entry(node).or_insert((100, 0));
+        match setting {
+            ClockSetting::Ahead(ms) => *ahead_ms = ms,
+            ClockSetting::Rate(percent) => *rate = percent,
+        }
+        // At twice the speed, a tick is half as long.
+        self.cluster.set_clock(node, 10_000 / *rate, *ahead_ms);
     }
 
     fn drive(&self, node: NodeId) -> &Drive {
@@ -290,7 +316,8 @@ impl World for Simulated {
                     }
                 }
             }
-            Statement::Heal => self.cluster.heal(),
+            Statement::Shell(line) => self.shell(line)?,
+            Statement::Heal => self.heal()?,
             Statement::Clog(from, to, traffic) => self.cluster.clog(*from, *to, *traffic),
             Statement::Forge(from, to, forgery) => self.cluster.forge(*from, *to, *forgery)?,
             Statement::Unclog(from, to, arrival) => {
@@ -299,15 +326,7 @@ impl World for Simulated {
             }
             Statement::Network(sky) => self.conditions(*sky),
             Statement::Do(action, nodes) => nodes.iter().try_for_each(|node| self.do_to(*action, *node))?,
-            Statement::Clock(node, setting) => {
-                let (rate, ahead_ms) = self.clocks.entry(*node).or_insert((100, 0));
-                match setting {
-                    ClockSetting::Ahead(ms) => *ahead_ms = *ms,
-                    ClockSetting::Rate(percent) => *rate = *percent,
-                }
-                // At twice the speed, a tick is half as long.
-                self.cluster.set_clock(*node, 10_000 / *rate, *ahead_ms);
-            }
+            Statement::Clock(node, setting) => self.set_clock(*node, *setting),
             Statement::Disk(node, write_us) => self.cluster.slow_disk(*node, *write_us),
             Statement::Age(node, index) => {
                 self.damaged(*node);
@@ -360,7 +379,7 @@ impl World for Simulated {
 }
 
 fn submit(payload: Bytes) -> Op {
-    Op::Submit(Submit { jobs: vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }] })
+    Op::Submit(Submit::of(vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }]))
 }
 
 fn of_operation(answer: Option<&Result<Applied, Refused>>) -> Answer {

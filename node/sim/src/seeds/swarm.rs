@@ -44,12 +44,18 @@ const DELAY_MS: u64 = 1_000;
 /// One seed in so many continues with faults that never heal.
 const ENDURANCE_EVERY: u64 = 4;
 
+/// With several groups, one seed in so many continues with requests that span them.
+const REQUESTS_EVERY: u64 = 4;
+
 /// Runs one seed. A failed assertion of the simulated code is a violation like any other.
 #[must_use]
 pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
     let mut outcome = if options.groups == 1 { run_watched(seed, options, None) } else { groups::run(seed, options) };
     if outcome.violation.is_none() && seed.is_multiple_of(ENDURANCE_EVERY) {
         groups::endurance::run(options, &mut outcome);
+    }
+    if outcome.violation.is_none() && options.groups != 1 && seed % REQUESTS_EVERY == 1 {
+        groups::requests::run(options, &mut outcome);
     }
     outcome
 }
@@ -330,7 +336,7 @@ impl Run<'_> {
         let memberships: Vec<Membership> = replicas.iter().map(|r| r.raft().membership().clone()).collect();
         let mut left: BTreeMap<NodeId, StorageId> = replicas
             .iter()
-            .filter(|r| !r.raft().is_damaged() && r.raft().log().last().0 > Index(0))
+            .filter(|r| r.raft().is_whole() && r.raft().log().last().0 > Index(0))
             .map(|r| (r.raft().id(), r.raft().storage()))
             .collect();
         let directories = left.clone();

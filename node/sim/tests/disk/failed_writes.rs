@@ -43,7 +43,7 @@ impl History {
             NewJob { handler: "work".into(), payload: payload.into(), ..NewJob::default() }
         });
         let jobs = jobs.collect();
-        self.commit([Op::Submit(Submit { jobs })]);
+        self.commit([Op::Submit(Submit::of(jobs))]);
     }
 
     /// Adds one write of the log, and one of the state.
@@ -57,7 +57,14 @@ impl History {
             entries.push(Entry { index: Index(index), term, kind: EntryKind::Command(command.encode()) });
         }
         let hard = HardState { term, ..HardState::default() };
-        self.calls.push(Call::Append(vec![Write { seq: WriteSeq(from.0), hard, start: None, from, entries }]));
+        self.calls.push(Call::Append(vec![Write {
+            seq: WriteSeq(from.0),
+            hard,
+            start: None,
+            from,
+            entries,
+            archived: 0,
+        }]));
 
         let changes = self.machine.take_changes();
         self.machine.persisted(&changes);

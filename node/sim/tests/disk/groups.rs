@@ -42,7 +42,10 @@ fn call(node: &mut OpenedNode, drive: &Drive, number: usize) -> Result<(), Stora
             |(index, term): (u64, &u64)| Entry { index: Index(index), term: Term(*term), kind: EntryKind::Noop };
         let entries: Vec<Entry> = (1..).zip(new).skip(kept).map(entry).collect();
         let hard = HardState { term: Term(term), voted_for: Some(NodeId(group.0)), damage: None };
-        batch.push((group, [Write { seq: WriteSeq(0), hard, start: None, from: entries[0].index, entries }]));
+        batch.push((
+            group,
+            [Write { seq: WriteSeq(0), hard, start: None, from: entries[0].index, entries, archived: 0 }],
+        ));
     }
     node.log_store.append_groups(&mut node.log, &batch)?;
     node.log_store.mark().sync()

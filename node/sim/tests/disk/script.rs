@@ -84,12 +84,12 @@ fn draw_write(
         .map(|n| {
             let payload = vec![7; rng.random_range(0..100 * entries_end as usize)].into();
             let jobs = vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }];
-            let command = Command::of(1_000 + seq, Op::Submit(Submit { jobs }), None);
+            let command = Command::of(1_000 + seq, Op::Submit(Submit::of(jobs)), None);
             Entry { index: Index(from.0 + n), term: hard.term, kind: EntryKind::Command(command.encode()) }
         })
         .collect();
     log.extend(entries.iter().cloned());
-    Write { seq: WriteSeq(seq), hard: *hard, start: None, from, entries }
+    Write { seq: WriteSeq(seq), hard: *hard, start: None, from, entries, archived: 0 }
 }
 
 /// Where a node keeps its files.

@@ -35,6 +35,9 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 /// Time for the caller to take a part. One that has stopped must not keep the database frozen.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
+/// Time to remove the copy of a backup.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Parts that wait for the caller.
 const WAITING_MAX: usize = 2;
 
@@ -72,7 +75,8 @@ struct Backup {
 impl Backup {
     async fn run(self, request: BackupRequest) {
         let done = self.make_and_send(request).await;
-        let _ = self.on_disk(|files| Ok(files.remove(BACKUP))).await; // The next start removes it, too.
+        // The disk may hang. The next start removes the file, too.
+        let _ = timeout(REMOVE_TIMEOUT, self.on_disk(|files| Ok(files.remove(BACKUP)))).await;
         if let Err(status) = done {
             let _ = self.parts.try_send(Err(status)); // The caller may have gone.
         }
@@ -97,10 +101,12 @@ impl Backup {
         if header.index < min_index {
             return Err(Status::unavailable("its replica has moved away"));
         }
+        let origin = self.context.handle.query(|replica, _| replica.raft().origin().id).await;
         let mut header = BackupHeader {
             cluster_id: self.context.cluster.cluster_id.clone(),
             node: self.context.book.name_of(self.context.node),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            origin: origin.map_err(|error| Status::unavailable(error.to_string()))?,
             at_ms: wall_ms(),
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
             ..backup::lacking(header, &corrupt)
@@ -134,7 +140,7 @@ impl Backup {
                 Ok(Arc::new(self.on_disk(backup::seal).await?.0))
             }
             Err(RequestError::Refused(Refused::NotNow(why))) => Err(failed(&why)),
-            Err(RequestError::Refused(Refused::Full(why))) => Err(Status::resource_exhausted(why)),
+            Err(RequestError::Refused(Refused::Full(why))) => Err(Status::resource_exhausted(why.to_string())),
             Err(other) => Err(Status::unavailable(other.to_string())),
         }
     }
@@ -142,7 +148,7 @@ impl Backup {
     async fn copy(&self) -> Result<(), Status> {
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();
-        if !self.context.free_space.has_room_for(bytes) {
+        if !self.context.free_space.now().has_room_for(bytes) {
             let (mb, space) = (bytes / MB, self.context.free_space.now());
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
@@ -157,7 +163,7 @@ impl Backup {
         let tail = self.context.handle.query(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
         let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
         self.copy().await?;
-        let store = self.state_db.store.with_retention(self.context.config.borrow().retention());
+        let store = self.state_db.store.with_retention(self.context.retention());
         let group = self.context.group;
         if without_corrupt_jobs {
             return self.on_disk(move |files| backup::salvage(files, &store, group, tail)).await;

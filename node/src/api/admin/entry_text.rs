@@ -22,7 +22,7 @@ pub(super) enum Shown {
 pub(super) fn shown(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> Shown {
     let EntryKind::Command(bytes) = kind else { return Shown::All };
     let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
-    let of_calls = calls.map(|call| match call.op.bare() {
+    let of_calls = calls.map(|call| match &call.op {
         Op::Keys(op) if !may_see(op) => Shown::Nothing,
         Op::Keys(op) if op.split().0.name().is_some() => Shown::Words,
         Op::Users(_) => Shown::Words,
@@ -76,15 +76,11 @@ pub(super) fn details(kind: &EntryKind) -> Vec<String> {
 }
 
 fn jobs(op: &Op) -> Vec<String> {
-    use raftdeck_jobs::Op::{Ack, Fail, Heartbeat, Owned, Submit, SubmitChecked, SubmitWith};
+    use raftdeck_jobs::Op::{Ack, Fail, Heartbeat};
     let new = |NewJob { handler, queue, priority, payload, .. }: &NewJob| {
         format!("  handler {handler}, queue {queue}, priority {priority}, payload of {} bytes", payload.len())
     };
     match op {
-        Op::Jobs(Submit(submit)) => submit.jobs.iter().map(new).collect(),
-        Op::Jobs(SubmitWith(submit)) => submit.jobs.iter().map(|(job, _)| new(job)).collect(),
-        Op::Jobs(SubmitChecked(checked)) => checked.submit.jobs.iter().map(|(job, _)| new(job)).collect(),
-        Op::Jobs(Owned(owned)) => owned.op.new_jobs().map(new).collect(),
         Op::Jobs(Ack(all)) => {
             all.acks.iter().map(|ack| format!("  job {}, result of {} bytes", ack.job.0, ack.result.len())).collect()
         }
@@ -92,6 +88,7 @@ fn jobs(op: &Op) -> Vec<String> {
             all.failures.iter().map(|one| format!("  job {}: {:.200}", one.job.0, one.error)).collect()
         }
         Op::Jobs(Heartbeat(all)) => all.leases.iter().map(|lease| format!("  job {}", lease.job.0)).collect(),
+        Op::Jobs(op) => op.new_jobs().map(new).collect(),
         _ => Vec::new(),
     }
 }

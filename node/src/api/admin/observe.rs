@@ -6,12 +6,13 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_host::{clock::wall_ms, legacy, telemetry::observer::Page};
+use raftdeck_replica::codec::summary;
 use raftdeck_shared::{
     describe::kind,
     wire::{self, observe_event::Event},
 };
 use tokio::{
-    sync::{Mutex, mpsc},
+    sync::{Mutex, broadcast, mpsc},
     time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -35,6 +36,9 @@ const CROWDED_MESSAGE_EVERY: Duration = Duration::from_millis(40);
 /// Shortest interval between two statuses. A status is sent when something changed, and at least every second unless there are very many readers.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
+
+/// The same in a cluster for demonstrations, where one watches the election timers run down.
+const SLOW_STATUS_AT_LEAST_EVERY: Duration = Duration::from_millis(150);
 
 /// A status that was made for one reader is also sent to others that need one within this time.
 const STATUS_SHARED_FOR: Duration = Duration::from_millis(20);
@@ -93,7 +97,7 @@ impl Readers {
         let (context, readers, position) = (Arc::clone(&self.0.context), Arc::clone(&self.0), self.0.count() - 1);
         let reader =
             Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
-        let caller = caller.origin();
+        let caller = caller.origin(reader.context.node);
         tokio::spawn(async move {
             tokio::select! {
                 () = reader.run(position, caller) => {}
@@ -126,10 +130,23 @@ impl Shared {
         if let Some(made) = last.as_ref().filter(is_new) {
             return Ok(made.clone());
         }
-        let made = Made { at: Instant::now(), pulses: self.pulses(), status: self.context.status().await? };
+        let mut made = Made { at: Instant::now(), pulses: self.pulses(), status: self.context.status().await? };
+        made.status.entries = self.context.handle.query(|replica, _| summary::of_last_entries(replica.raft())).await?;
         *last = Some(made.clone());
         Ok(made)
     }
+}
+
+/// Waits for the next messages that the node sends, at least until a time. Returns `None` at once if the reader wants none.
+async fn sent_messages(
+    tap: Option<&mut broadcast::Receiver<wire::SentMessage>>,
+    not_before: Instant,
+) -> Option<Vec<wire::SentMessage>> {
+    let tap = tap?;
+    sleep_until(not_before).await;
+    // An error means that this reader has missed some. They are a sample anyway.
+    let first = tap.recv().await.ok();
+    Some(first.into_iter().chain(std::iter::from_fn(|| tap.try_recv().ok())).take(PAGE_MAX).collect())
 }
 
 /// One stream of observations.
@@ -166,6 +183,10 @@ impl Reader {
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut status_at = begun + self.readers.pause() * position / self.readers.count();
         let mut next_at = status_at;
+        let mut tap = self.request.with_messages.then(|| self.context.links.tap.subscribe());
+        let mut messages_at = status_at;
+        let is_slow = self.context.cluster.timing.always_wait;
+        let status_interval = if is_slow { SLOW_STATUS_AT_LEAST_EVERY } else { STATUS_AT_LEAST_EVERY };
         loop {
             tokio::select! {
                 changed = async { sleep_until(next_at).await; newest.changed().await } => {
@@ -175,8 +196,14 @@ impl Reader {
                     }
                     next_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
                 }
+                Some(sent) = sent_messages(tap.as_mut(), messages_at) => {
+                    if !self.send_messages(sent).await {
+                        return;
+                    }
+                    messages_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
+                }
                 _ = clock.tick() => {
-                    let is_due = pulses != self.readers.pulses() || status_at.elapsed() >= STATUS_AT_LEAST_EVERY;
+                    let is_due = pulses != self.readers.pulses() || status_at.elapsed() >= status_interval;
                     if is_due && status_at.elapsed() >= self.readers.pause() {
                         status_at = Instant::now();
                         if !self.send_status(Event::Status, next, &mut pulses).await {
@@ -235,10 +262,16 @@ impl Reader {
             };
             let wanted = observations.into_iter().filter(is_wanted);
             let list: Vec<_> = wanted.filter_map(|o| legacy::for_reader(o, &self.request)).collect();
-            if !list.is_empty() && !self.send(Event::Observations(wire::Observations { list })).await {
+            if !list.is_empty() && !self.send(Event::Observations(wire::Observations { list, sent: Vec::new() })).await
+            {
                 return false;
             }
         }
+    }
+
+    async fn send_messages(&mut self, mut sent: Vec<wire::SentMessage>) -> bool {
+        sent.retain(|message| message.group == self.context.group.0);
+        sent.is_empty() || self.send(Event::Observations(wire::Observations { list: Vec::new(), sent })).await
     }
 
     async fn send(&mut self, event: Event) -> bool {

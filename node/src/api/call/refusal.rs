@@ -22,6 +22,7 @@ use raftdeck_shared::{
     client::{LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER},
     groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
 };
+use raftdeck_types::Subject;
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
@@ -48,7 +49,7 @@ pub(crate) fn refused(context: &NodeContext, error: &RequestError) -> Status {
 /// The status of a request with a value out of bounds.
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 pub(crate) fn invalid(value: Invalid) -> Status {
-    invalid_value(value.what, value.to_string())
+    invalid_value(value.what.name(), value.to_string())
 }
 
 fn status(context: &NodeContext, error: &RequestError) -> Status {
@@ -62,7 +63,7 @@ fn status(context: &NodeContext, error: &RequestError) -> Status {
         }
         RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
         RequestError::Refused(Refused::ForeignLease { .. }) => Status::permission_denied(error.to_string()),
-        RequestError::Refused(Refused::UnknownHandler(why)) => invalid_value("handler name", why.clone()),
+        RequestError::Refused(Refused::UnknownHandler(why)) => invalid_value(Subject::HandlerName.name(), why.clone()),
         RequestError::Refused(Refused::OlderRelease(_)) => Status::unimplemented(error.to_string()),
         RequestError::Refused(Refused::LowDisks(disks)) => {
             Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))

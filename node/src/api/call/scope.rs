@@ -77,7 +77,11 @@ pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principa
     status.problems.retain(|problem| problem.queue.is_empty() || principal.may_use(&problem.queue));
     if principal.queues().is_some() {
         // The text of a refusal may name any queue.
-        status.problems.retain(|problem| Kind::of(problem) != Kind::LimitReached);
+        status.problems.retain(|problem| Kind::of(problem) != Kind::LimitReached && problem.user.is_empty());
+        // So may that of a backlog, as its cause.
+        for problem in status.problems.iter_mut().filter(|problem| Kind::of(problem) == Kind::Backlog) {
+            "the workers do not keep up".clone_into(&mut problem.detail);
+        }
     }
     status.led_queues.retain(|queue| principal.may_use(&queue.name));
     if principal.queues().is_some() {

@@ -1,21 +1,27 @@
 //! Operations on keys that another node passes on to the leader.
 
+use prost::Message as _;
 use raftdeck_machine::{SessionCall, decode, encode};
 use raftdeck_shared::wire::{self, answer::Outcome};
 use tonic::Status;
 
 use super::leader::execute;
 use crate::{
+    access::Caller,
     api::call::{CHANGE_MAX, refusal::session_refused, within},
     context::NodeContext,
 };
 
-/// The first node has checked the caller, charged its quota and made its note for the audit log.
+/// The first node has confined the operation to the keys of its caller, charged its quota and made its note for the audit log.
 pub(crate) async fn serve_forwarded(
     context: &NodeContext,
+    node: &Caller,
     request: &wire::KeysRequest,
     session: Option<SessionCall>,
 ) -> Result<Outcome, Status> {
+    let origin =
+        wire::Origin::decode(&request.origin[..]).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    node.on_behalf_of(&origin, &context.book)?.check_current()?;
     let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let audit = (!request.audit.is_empty()).then(|| decode(&request.audit)).transpose();
     let audit = audit.map_err(|error| Status::invalid_argument(error.to_string()))?;

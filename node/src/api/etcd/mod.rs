@@ -25,6 +25,7 @@ mod login;
 mod pages;
 mod passwords;
 mod reader;
+mod shares;
 mod snapshot;
 mod store;
 mod summary;

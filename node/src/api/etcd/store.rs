@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use prost::Message as _;
 use raftdeck_access::audit::Note;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
@@ -33,7 +34,9 @@ use super::{
     leader::execute,
     login::Logins,
     pages::Pages,
-    reader, values,
+    reader,
+    shares::HeldKeys,
+    values,
 };
 use crate::{
     access::{Caller, Refusals},
@@ -77,6 +80,7 @@ pub(crate) struct Shared {
     /// Logs wrong passwords, also without TLS.
     pub(super) refusals: Refusals,
     pub(super) pages: Pages,
+    pub(super) held: HeldKeys,
     /// Permits one snapshot at a time.
     pub(super) snapshots: Arc<Semaphore>,
     /// The numbers of the last round of [`Store::catch_up`] that has started, and of the last that has succeeded.
@@ -113,6 +117,7 @@ impl Store {
             logins,
             refusals,
             pages,
+            held: HeldKeys::default(),
             snapshots,
             started_round,
             finished_round,
@@ -242,6 +247,7 @@ impl Store {
 
     /// A stream may outlast the authentication that let its caller in.
     fn check_still_admitted(&self) -> Result<(), Status> {
+        self.caller.iter().try_for_each(|caller| caller.check_unchanged())?;
         let needs_it = self.caller.as_ref().is_some_and(|caller| caller.must_be_etcd_user());
         let has_ended = needs_it && !self.handle().key_auth().is_enabled && self.guarding_group().is_none();
         if has_ended { Err(refused(Refusal::Denied)) } else { Ok(()) }
@@ -278,8 +284,10 @@ impl Store {
             let (action, bytes_max) = (action.clone(), self.context.budget.state_bytes / 4);
             self.query(move |keys| keys.check_values(&action, bytes_max)).await?.map_err(Status::resource_exhausted)?;
         }
-        if op.adds() {
-            self.check_share().await?;
+        if op.adds()
+            && let Some(caller) = &self.caller
+        {
+            self.held.check_share(self.handle(), &caller.principal).await?;
         }
         let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
         let _call = call.transpose().map_err(|_| too_many())?;
@@ -297,22 +305,6 @@ impl Store {
         accepted(reply?)
     }
 
-    /// This node checks the share, because the leader does not learn the user of a forwarded operation.
-    async fn check_share(&self) -> Result<(), Status> {
-        let Some(user) = self.caller.as_ref().and_then(|caller| caller.principal.user()).cloned() else {
-            return Ok(());
-        };
-        let query = self.handle().query(move |replica, _| {
-            let state = replica.machine().service();
-            state.jobs.share(&user).memory_bytes?;
-            state.jobs.keys_refusal(&user, state.keys.least_memory_bytes(), replica.memory_use().limit)
-        });
-        match query.await.map_err(|_| stopped())? {
-            Some(refusal) => Err(Status::resource_exhausted(refusal)),
-            None => Ok(()),
-        }
-    }
-
     /// Brings a change to the leader, and waits for its last piece.
     async fn propose(&self, op: Op, audit: Option<Box<Note>>) -> Result<Reply, Status> {
         let until = Instant::now() + PIECES_MAX;
@@ -320,7 +312,7 @@ impl Store {
             let here = if self.leads() { self.run_here(op.clone(), audit.clone()).await? } else { None };
             let reply = match here {
                 Some(reply) => reply,
-                None => Box::pin(self.forward(&op, audit.as_deref())).await?.0,
+                None => Box::pin(self.forward(&op, audit.as_deref(), self.caller.as_deref())).await?.0,
             };
             match reply.outcome {
                 Err(Refusal::Busy) if Instant::now() < until => {} // The leader lets it wait for its turn.
@@ -460,12 +452,13 @@ impl Store {
     }
 
     /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
-    async fn forward(&self, op: &Op, audit: Option<&Note>) -> Result<(Reply, u64), Status> {
+    async fn forward(&self, op: &Op, audit: Option<&Note>, caller: Option<&Caller>) -> Result<(Reply, u64), Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
         let audit = audit.map(|note| encode(note, 256).into()).unwrap_or_default();
+        let origin = caller.map(|caller| caller.origin(self.context.node).encode_to_vec().into()).unwrap_or_default();
         let reply = self
             .client
-            .call(wire::KeysRequest { operation, audit, session: None }, self.context.limit(CHANGE_MAX))
+            .call(wire::KeysRequest { operation, audit, origin, session: None }, self.context.limit(CHANGE_MAX))
             .await;
         let reply = reply.map_err(|error| match error {
             ClientError::NotDone(_) => no_leader(),
@@ -510,7 +503,7 @@ impl Store {
             return Ok(());
         }
         // Any read will do, even a refused one. A leader of an older release sends only the revision.
-        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }, None).await?;
+        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }, None, None).await?;
         self.handle()
             .replica_state()
             .wait_for(|replica_state| replica_state.applied >= applied)

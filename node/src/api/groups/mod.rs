@@ -2,8 +2,6 @@
 
 mod recovery;
 
-use raftdeck_jobs::Parcel;
-use raftdeck_machine::decode;
 use raftdeck_placement::Op;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group::Reply;
@@ -46,11 +44,7 @@ impl Groups for GroupsService {
     }
 
     async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
-        let messages =
-            decode(&request.get_ref().messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        jobs::receive(&self.forwarder.router, Parcel::Commands(messages))
-            .await
-            .map(|()| Response::new(wire::DeliverReply {}))
+        jobs::receive(&self.forwarder, request.get_ref()).await.map(|()| Response::new(wire::DeliverReply {}))
     }
 
     async fn forward(&self, request: Request<wire::ForwardRequest>) -> Result<Response<wire::ForwardReply>, Status> {

@@ -44,7 +44,7 @@ impl GroupsService {
         let handle = &self.context.handles[recovery.group.position()];
         let lineage = self.context.standing.borrow().lineage.clone();
         let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
-        let unchecked_user = caller.principal.user().filter(|_| !has_users).map(ToString::to_string);
+        let unchecked_user = if has_users { None } else { caller.principal.user().map(ToString::to_string) };
         let order = Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial, unchecked_user };
         let kept = handle.recover(order, lineage).await;
         let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;

@@ -55,6 +55,7 @@ impl Arguments {
         self.add_some("running_per_key", limits.running_per_key);
         self.add_some("rate_per_key", limits.rate_per_key.map(rate));
         self.add_some("waiting", limits.waiting);
+        self.add_some("max_wait_ms", limits.max_wait_ms);
         if self.0.is_empty() {
             self.add("limits", "none");
         }

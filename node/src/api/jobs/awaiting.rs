@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_jobs::{Claim, Op};
+use raftdeck_protocol::LocalGroup as _;
 use raftdeck_replica::group::Refused;
 use raftdeck_shared::wire;
 use tokio::{

@@ -5,9 +5,10 @@ use std::str::FromStr;
 use bytes::Bytes;
 use raftdeck_jobs::{
     Ack, Backoff, ClaimedJob, Failure, FinishedParent, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken,
-    NewJob, Progress, Renewed, Settled, Submitted,
+    NewJob, Progress, Renewed, Settled,
 };
 use raftdeck_shared::{states, wire};
+use raftdeck_types::Subject;
 use tonic::Status;
 
 use crate::api::call::refusal::invalid;
@@ -23,8 +24,9 @@ pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
     let default = NewJob::default();
     let priority = match job.priority {
         None => default.priority,
-        Some(n) => u8::try_from(n)
-            .map_err(|_| invalid(Invalid { what: "priority", value: n.to_string(), limit: "the limit is 9".into() }))?,
+        Some(n) => u8::try_from(n).map_err(|_| {
+            invalid(Invalid { what: Subject::Priority, value: n.to_string(), limit: "the limit is 9".into() })
+        })?,
     };
     Ok(NewJob {
         queue: if job.queue.is_empty() { default.queue } else { job.queue.into() },
@@ -77,11 +79,6 @@ pub(super) fn known_state(number: i32) -> Result<JobState, Status> {
     let limit = JobState::ALL.len();
     let unknown = || Status::invalid_argument(format!("job state is {number}, the limits are 1 to {limit}"));
     states::from_number(number).ok_or_else(unknown)
-}
-
-/// The outcome of a submit for one job.
-pub(super) fn submitted_to_wire(job: &Submitted) -> wire::Submitted {
-    wire::Submitted { id: job.id.0, state: job.state.number().into(), index: job.index, duplicate: job.duplicate }
 }
 
 /// A job as its worker gets it.

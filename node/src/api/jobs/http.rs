@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{
     across::{fan_out::FanOut, forward::Forwarder},
-    bulk::run::{Run, retry_dependents},
+    bulk,
 };
 use crate::{
     access::{Caller, Gate, Wait},
@@ -52,11 +52,11 @@ impl Node for ForCaller {
     }
 
     fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply> {
-        Box::pin(async move { Run::new(self.fan_out.forwarder.clone(), self.caller.clone(), &request)?.run().await })
+        Box::pin(async move { bulk::prepare(&self.fan_out.forwarder, &self.caller, &request)?.run().await })
     }
 
-    fn retry_dependents(&self, parent: u64) -> Answer<'_, wire::BulkReply> {
-        Box::pin(async move { retry_dependents(&self.fan_out.forwarder, &self.caller, &[parent]).await })
+    fn retry_dependents(&self, request: wire::RetryDependentsRequest) -> Answer<'_, wire::BulkReply> {
+        Box::pin(bulk::retry_dependents(&self.fan_out.forwarder, &self.caller, request))
     }
 
     fn queues<'a>(&'a self, wanted: &'a WantedQueues) -> Answer<'a, Vec<QueueDepth>> {

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Op, Reply};
-use raftdeck_replica::group::{Applied, audited::outcome_of_jobs};
+use raftdeck_protocol::{LocalGroup as _, lookups::readings_for, unexpected};
+use raftdeck_replica::group::{Applied, Prospect, audited::outcome_of_jobs};
 use raftdeck_shared::wire::{self, answer::Outcome, call};
 use tonic::Status;
 
@@ -34,7 +35,20 @@ impl Leader {
     pub(super) async fn call(&self, mut request: call::Request, caller: &Caller) -> Result<Outcome, Status> {
         self.forwarder.router.group_for(Some(self.group.id()), &mut request)?;
         let (prepared, convert) = stream::prepare(&self.group, request, caller)?;
-        convert(prepared.details, self.execute(prepared, caller).await?)
+        convert(prepared.details.clone(), self.execute(prepared, caller).await?)
+    }
+
+    /// Says what would become of an operation, without executing it.
+    pub(super) async fn predict(&self, request: call::Request, caller: &Caller) -> Result<Prospect, Status> {
+        self.group.must_lead()?;
+        let mut proposal = stream::prepare(&self.group, request, caller)?.0.proposal;
+        self.group.confirm(0).await?;
+        if let Op::Submit(submit) = &mut proposal.op
+            && submit.needs_check()
+        {
+            submit.read = Some(Box::pin(readings_for(&self.forwarder, &self.group, submit)).await?);
+        }
+        self.group.query(|replica| replica.predict(proposal.into_call(), wall_ms())).await
     }
 
     /// Executes an operation that has passed its checks.
@@ -51,11 +65,11 @@ impl Leader {
         }
         let decided = async {
             match self.reads_first(&proposal.op) {
-                true => Box::pin(self.read_and_propose(proposal, details, caller)).await,
+                true => Box::pin(self.read_and_propose(proposal, details.clone(), caller)).await,
                 false => self.group.propose(proposal).await,
             }
         };
-        self.complete(details, call.run(&self.group.context, decided, outcome_of_jobs).await?).await
+        self.complete(&details, call.run(&self.group.context, decided, outcome_of_jobs).await?).await
     }
 
     /// Refuses jobs of other queues than those of the caller. A job that is gone passes, because the call may be a repeated one.
@@ -70,7 +84,7 @@ impl Leader {
     }
 
     /// Adds what only the state database has: how a job ended, or the payloads of a claim.
-    pub(super) async fn complete(&self, details: Details, mut applied: Applied) -> Result<Applied, Status> {
+    pub(super) async fn complete(&self, details: &Details, mut applied: Applied) -> Result<Applied, Status> {
         if let Some(state) = operations::missing_state(&mut applied.reply)
             && let Some(id) = details.job
         {
@@ -84,12 +98,12 @@ impl Leader {
 
     /// Returns the id of the session on the wire.
     pub(super) async fn open_session(&self, caller: &Caller) -> Result<u64, Status> {
-        let mut proposal = Proposal::of(Op::OpenSession);
+        let mut proposal = Proposal::of(Op::OPEN_SESSION);
         scope::confine(&mut proposal, &caller.principal)?;
         let applied = within(&self.group.context, CHANGE_MAX, self.group.handle().request(proposal)).await?;
         match Applied::of_jobs(applied).reply {
             Reply::SessionOpened { session } => Ok(session.0 ^ self.group.session_mask()),
-            other => Err(operations::unexpected(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -111,8 +125,9 @@ impl Leader {
         if !job.state.is_final() {
             self.add_relatives(&mut shown, caller).await?;
             let executors = crate::status::problems::executors(&self.group.context);
+            let elsewhere = self.group.context.problems.workers_outside(self.group.id());
             let reason = self.group.read_jobs(move |jobs, _| {
-                Inspection { jobs, executors: &executors, now_ms: wall_ms() }.wait_reason(&job)
+                Inspection { jobs, executors: &executors, elsewhere: &elsewhere, now_ms: wall_ms() }.wait_reason(&job)
             });
             shown.wait_reason = reason.await?.unwrap_or_default();
         }

@@ -8,7 +8,8 @@
 //! | `Leader` (`leader`, `lookups`) | executes it there, after `operations` has converted it |
 //! | `Group` (`group`) | reads this node's replica, and proposes to it |
 //!
-//! `search` evaluates queries, `bulk` runs bulk actions, `payloads` loads the payloads of claims, `waiters` waits for jobs, and
+//! The algorithms that span groups are in `raftdeck_protocol`, and `across::host` runs them.
+//! `search` makes pages and counts, `bulk` serves bulk actions, `payloads` loads the payloads of claims, `waiters` waits for jobs, and
 //! `across::outbox` delivers what one group has for another. The other files have the conversions and reads of one topic each.
 
 mod across;
@@ -40,7 +41,7 @@ use raftdeck_shared::client::Client;
 use tokio::sync::watch;
 
 pub(super) use self::{
-    across::{forward::Forwarder, outbox::receive},
+    across::{forward::Forwarder, older_peers::receive},
     bulk::BulkService,
     rpc::JobsService,
     shares::SharesService,
@@ -64,6 +65,9 @@ pub(super) fn start(parts: &[GroupParts], client: &Client, stop: &watch::Receive
     }
     for group in groups.iter().skip(1) {
         tokio::spawn(Outbox { group: Arc::clone(group), forwarder: forwarder.clone() }.send_forever());
+    }
+    for group in groups.iter() {
+        tokio::spawn(across::diagnosis::follow_leader(forwarder.clone(), Arc::clone(group)));
     }
     if groups.len() > 2 {
         tokio::spawn(trim::trim_forever(forwarder.clone()));

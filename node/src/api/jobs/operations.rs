@@ -6,12 +6,14 @@
 
 use std::time::Duration;
 
+use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{
     Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
-    SendEvent, Settled, Snooze,
+    SendEvent, Settled, Submitted,
 };
 use raftdeck_machine::Operation as _;
+use raftdeck_protocol::unexpected;
 use raftdeck_raft::Index;
 use raftdeck_replica::group::Applied;
 use raftdeck_shared::{
@@ -22,9 +24,7 @@ use raftdeck_shared::{
 use tonic::Status;
 
 use super::{
-    convert::{
-        ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire, submitted_to_wire,
-    },
+    convert::{ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire},
     group::Group,
     options,
 };
@@ -53,7 +53,7 @@ pub(super) trait Serve: Declared {
 }
 
 /// The part of a request that is needed for its reply.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Details {
     /// How long a claim may wait for a job.
     pub(super) wait: Option<Duration>,
@@ -65,6 +65,31 @@ pub(super) struct Details {
     pub(super) force: bool,
     /// Whether a retry leaves a blocked job as it is.
     pub(super) keep_waiting: bool,
+    /// The places of the new jobs that expire before they are due.
+    pub(super) never_due: Vec<usize>,
+}
+
+impl Details {
+    fn of_submit(jobs: &[wire::NewJob]) -> Details {
+        let is_never_due = |job: &wire::NewJob| job.expires_ms.is_some() && job.expires_before_due(wall_ms());
+        Details {
+            never_due: (0..jobs.len()).filter(|place| is_never_due(&jobs[*place])).collect(),
+            ..Details::default()
+        }
+    }
+
+    fn submitted(&self, reply: Reply) -> Result<Vec<wire::Submitted>, Status> {
+        let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
+        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
+        let to_wire = |(place, job): (usize, Submitted)| wire::Submitted {
+            id: job.id.0,
+            state: job.state.number().into(),
+            index: job.index,
+            duplicate: job.duplicate,
+            expires_before_due: !job.duplicate && self.never_due.contains(&place),
+        };
+        Ok(jobs.into_iter().enumerate().map(to_wire).collect())
+    }
 }
 
 /// A request that has passed its checks.
@@ -119,32 +144,32 @@ pub(super) fn missing_state(reply: &mut Reply) -> Option<&mut Option<JobState>> 
     }
 }
 
-pub(super) fn unexpected(reply: &Reply) -> Status {
-    Status::internal(format!("the state machine replied to another operation: {reply:?}"))
-}
-
 impl Serve for wire::SubmitRequest {
+    fn details(&self) -> Details {
+        Details::of_submit(self.job.as_slice())
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         let job = self.job.ok_or_else(|| Status::invalid_argument("the request has no job"))?;
         options::submit(vec![job])
     }
 
-    fn to_reply(_: Details, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
-        let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
-        Ok(wire::SubmitReply { job: jobs.first().map(submitted_to_wire) })
+    fn to_reply(details: Details, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
+        Ok(wire::SubmitReply { job: details.submitted(reply)?.pop() })
     }
 }
 
 impl Serve for wire::SubmitBulkRequest {
+    fn details(&self) -> Details {
+        Details::of_submit(&self.jobs)
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         options::submit(self.jobs)
     }
 
-    fn to_reply(_: Details, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
-        let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
-        Ok(wire::SubmitBulkReply { jobs: jobs.iter().map(submitted_to_wire).collect() })
+    fn to_reply(details: Details, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
+        Ok(wire::SubmitBulkReply { jobs: details.submitted(reply)? })
     }
 }
 
@@ -215,12 +240,8 @@ impl Serve for wire::FailRequest {
 
 impl Serve for wire::ReleaseRequest {
     fn into_op(self) -> Result<Op, Status> {
-        let release = Release { leases: self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()? };
-        Ok(if self.delay_ms == 0 {
-            Op::Release(release)
-        } else {
-            Op::Snooze(Snooze { release, delay_ms: self.delay_ms })
-        })
+        let leases = self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()?;
+        Ok(Op::Release(Release { leases, delay_ms: self.delay_ms }))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
@@ -266,7 +287,7 @@ impl Serve for wire::RetryRequest {
     }
 
     fn into_op(self) -> Result<Op, Status> {
-        Ok(Op::Retry(Retry { job: JobId(self.id) }))
+        Ok(Op::Retry(Retry::of(JobId(self.id))))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::RetryReply, Status> {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_jobs::{
-    IfExists, IfFailed, Invalid, JobId, JobOption, Op, Submit, SubmitRefusal, SubmitWith, Unique, Until,
-};
+use raftdeck_jobs::{IfExists, IfFailed, Invalid, JobId, JobOption, Op, Submit, SubmitRefusal, Unique, Until};
 use raftdeck_shared::wire;
+use raftdeck_types::Subject;
 use tonic::Status;
 
 use super::convert::{choice, new_job};
@@ -16,35 +15,41 @@ use crate::api::call::refusal::invalid;
 /// # Errors
 /// A job is malformed.
 pub(super) fn submit(jobs: Vec<wire::NewJob>) -> Result<Op, Status> {
-    if !jobs.iter().any(has_options) {
-        let jobs = jobs.into_iter().map(new_job).collect::<Result<_, _>>()?;
-        return Ok(Op::Submit(Submit { jobs }));
-    }
     let job = |mut job: wire::NewJob| {
         let options = options(&mut job)?;
         Ok::<_, Status>((new_job(job)?, options))
     };
-    Ok(Op::SubmitWith(SubmitWith { jobs: jobs.into_iter().map(job).collect::<Result<_, _>>()? }))
-}
-
-fn has_options(job: &wire::NewJob) -> bool {
-    job.unique.is_some()
-        || !job.after.is_empty()
-        || !job.events.is_empty()
-        || !job.key.is_empty()
-        || job.weight.is_some()
-        || job.expires_ms.is_some()
-        || !job.needs.is_empty()
-        || !job.batch.is_empty()
-        || job.suspended
-        || job.fence.is_some()
-        || job.allow_unknown_handler
+    Ok(Op::Submit(Submit::with_options(jobs.into_iter().map(job).collect::<Result<_, _>>()?)))
 }
 
 /// Takes the options out of a job.
 pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
+    // Without `..`, so that a field which is forgotten here does not compile. `new_job` takes those that are no options.
+    let wire::NewJob {
+        unique,
+        after,
+        events,
+        key,
+        weight,
+        expires_ms,
+        needs,
+        batch,
+        suspended,
+        fence,
+        allow_unknown_handler,
+        handler: _,
+        queue: _,
+        payload: _,
+        priority: _,
+        run_at_ms: _,
+        delay_ms: _,
+        max_attempts: _,
+        timeout_ms: _,
+        retry_delay_ms: _,
+        idempotency_key: _,
+    } = job;
     let mut options = Vec::new();
-    if let Some(wire::Unique { key, until, period_ms, if_exists }) = job.unique.take() {
+    if let Some(wire::Unique { key, until, period_ms, if_exists }) = unique.take() {
         let until = match (until.as_str(), period_ms) {
             ("" | "finished", 0) => Until::Finished,
             ("started", 0) => Until::Started,
@@ -52,7 +57,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
             (until, _) => {
                 let expected = "expected finished or started, or a period instead";
                 return Err(invalid(Invalid {
-                    what: "end of a unique key",
+                    what: Subject::EndOfUniqueKey,
                     value: format!("{until:?}"),
                     limit: expected.into(),
                 }));
@@ -61,23 +66,23 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         let if_exists = choice::<IfExists>(&if_exists)?;
         options.push(JobOption::Unique(Unique { key: key.into(), until, if_exists }));
     }
-    for wire::After { job, if_failed, batch } in std::mem::take(&mut job.after) {
+    for wire::After { job, if_failed, batch } in std::mem::take(after) {
         let if_failed = choice::<IfFailed>(&if_failed)?;
         options.extend((job > 0 || batch.is_empty()).then_some(JobOption::After { job: JobId(job), if_failed }));
         options.extend((!batch.is_empty()).then(|| JobOption::AfterBatch { batch: batch.into(), if_failed }));
     }
-    options.extend(std::mem::take(&mut job.events).into_iter().map(|event| JobOption::Event(event.into())));
-    if !job.key.is_empty() {
-        options.push(JobOption::Key(std::mem::take(&mut job.key).into()));
+    options.extend(std::mem::take(events).into_iter().map(|event| JobOption::Event(event.into())));
+    if !key.is_empty() {
+        options.push(JobOption::Key(std::mem::take(key).into()));
     }
-    options.extend(job.weight.map(|weight| JobOption::Weight { weight, turn: 0 }));
-    options.extend(job.expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
+    options.extend(weight.map(|weight| JobOption::Weight { weight, turn: 0 }));
+    options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
     // As a set: jobs with the same labels share a lane, and each label counts once against a capacity.
-    options.extend(BTreeSet::from_iter(&job.needs).into_iter().map(|label| JobOption::Needs(label.into())));
-    options.extend((!job.batch.is_empty()).then(|| JobOption::Batch(job.batch.as_str().into())));
-    options.extend(job.suspended.then_some(JobOption::Suspended));
-    options.extend(job.fence.take().map(|fence| JobOption::Fence { lock: fence.lock.into(), token: fence.token }));
-    options.extend(job.allow_unknown_handler.then_some(JobOption::UnknownHandler));
+    options.extend(BTreeSet::from_iter(needs.iter()).into_iter().map(|label| JobOption::Needs(label.into())));
+    options.extend((!batch.is_empty()).then(|| JobOption::Batch(batch.as_str().into())));
+    options.extend(suspended.then_some(JobOption::Suspended));
+    options.extend(fence.take().map(|fence| JobOption::Fence { lock: fence.lock.into(), token: fence.token }));
+    options.extend(allow_unknown_handler.then_some(JobOption::UnknownHandler));
     Ok(options)
 }
 
@@ -104,13 +109,23 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         JobOption::Batch(batch) => job.batch = batch.to_string(),
         JobOption::Suspended => job.suspended = true,
         JobOption::UnknownHandler => job.allow_unknown_handler = true,
-        _ => {}
+        // A schedule cannot have these two.
+        JobOption::After { .. } | JobOption::Fence { .. } => {}
+        // No client sets these.
+        JobOption::Progress(_)
+        | JobOption::Parent { .. }
+        | JobOption::BatchEnded { .. }
+        | JobOption::Scheduled { .. }
+        | JobOption::WithoutResult(_)
+        | JobOption::Owner(_)
+        | JobOption::Notes(_)
+        | JobOption::CancelledBy(_) => {}
     }
 }
 
 /// Refuses a job that waits for a job of none of the cluster's groups: no group would ever answer.
 pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
-    let Op::SubmitWith(submit) = op else { return Ok(()) };
+    let Op::Submit(submit) = op else { return Ok(()) };
     submit.jobs.iter().flat_map(|(_, options)| options).try_for_each(|option| match option {
         JobOption::After { job, .. } if groups > 1 && !(2..=groups as u64).contains(&job.group()) => {
             Err(refused(&SubmitRefusal::UnknownParent { job: *job }))

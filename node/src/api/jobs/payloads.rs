@@ -7,6 +7,7 @@ use std::{
 
 use futures_util::future::join_all;
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
+use raftdeck_protocol::LocalGroup as _;
 use raftdeck_replica::scheduler::give_back;
 use tonic::Status;
 use tracing::warn;

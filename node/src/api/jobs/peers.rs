@@ -1,13 +1,8 @@
-//! How a node reaches the leaders of other groups, and which of them are silent.
+//! How a node reaches the leaders of other groups.
 
-use std::{
-    collections::BTreeMap,
-    iter,
-    sync::{Mutex, MutexGuard},
-    time::{Duration, Instant},
-};
+use std::iter;
 
-use raftdeck_jobs::Name;
+use raftdeck_protocol::Memory;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{calls::CALLS_MAX, client::Client};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -46,10 +41,7 @@ pub(super) struct Peers {
     lanes: Vec<Lane>,
     /// For reads that do not wait, on the streams of `client`.
     reads: Lane,
-    /// The groups that did not answer their last request: since when, and when they were last probed.
-    silent: Mutex<BTreeMap<GroupId, (Instant, Instant)>>,
-    /// The schedules that this node is adding, see `schedule_names`.
-    pub(super) naming: Mutex<Vec<(GroupId, Name)>>,
+    pub(super) memory: Memory,
     pub(super) page_ends: PageEnds,
 }
 
@@ -61,15 +53,7 @@ impl Peers {
         // A cancelled call returns its place at once, but stays on the stream until it is answered.
         let extra = || Lane { client: client.for_node(groups), places: Semaphore::new(CALLS_MAX * 7 / 8) };
         let lanes = iter::once(shared).chain(iter::repeat_with(extra).take(EXTRA_LANES)).collect();
-        Peers {
-            client,
-            waiting,
-            lanes,
-            reads,
-            silent: Mutex::default(),
-            naming: Mutex::default(),
-            page_ends: PageEnds::default(),
-        }
+        Peers { client, waiting, lanes, reads, memory: Memory::default(), page_ends: PageEnds::default() }
     }
 
     /// Takes a place on the first lane that has one, so that calls share as few frames as possible.
@@ -80,28 +64,5 @@ impl Peers {
     /// Takes a place for a read that does not wait. It needs no further connection, which a busy peer might refuse.
     pub(super) fn place_to_read(&self) -> Option<Place<'_>> {
         self.reads.place()
-    }
-
-    fn silent(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Instant, Instant)>> {
-        self.silent.lock().expect("no holder panics")
-    }
-
-    pub(super) fn silent_for(&self, group: GroupId) -> Option<Duration> {
-        self.silent().get(&group).map(|(since, _)| since.elapsed())
-    }
-
-    /// Whether a silent group is to be probed now.
-    pub(super) fn takes_probe(&self, group: GroupId, every: Duration) -> bool {
-        let mut silent = self.silent();
-        let due = silent.get_mut(&group).filter(|(_, probed)| probed.elapsed() >= every);
-        due.map(|(_, probed)| *probed = Instant::now()).is_some()
-    }
-
-    pub(super) fn set_silent(&self, group: GroupId, is_silent: bool) {
-        if is_silent {
-            self.silent().entry(group).or_insert((Instant::now(), Instant::now()));
-        } else {
-            self.silent().remove(&group);
-        }
     }
 }

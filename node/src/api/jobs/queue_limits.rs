@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
+use raftdeck_protocol::unexpected;
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use tonic::Status;
 
 use super::{
     group::Group,
-    operations::{Details, Serve, unexpected},
+    operations::{Details, Serve},
 };
 use crate::{
     access::{Caller, Principal},
@@ -35,6 +36,7 @@ impl Serve for wire::SetLimitsRequest {
                 running_per_key: limits.running_per_key,
                 rate_per_key: rate(limits.rate_per_key),
                 waiting: limits.waiting,
+                max_wait_ms: limits.max_wait_ms,
             },
         }))
     }
@@ -57,7 +59,7 @@ impl Group {
         let query = self.handle().query(move |replica, _| {
             let jobs = &replica.machine().service().jobs;
             let own = jobs.limited_queues().filter(|(queue, _)| principal.may_use(queue));
-            let queues = own.map(|(queue, limits)| to_wire(queue, limits)).collect();
+            let queues = own.map(|(queue, limits)| to_wire(queue, &limits)).collect();
             wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs, &principal) }
         });
         query.await.map_err(|_| stopping())
@@ -97,5 +99,6 @@ fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {
         running_per_key: limits.running_per_key,
         rate_per_key: rate(limits.rate_per_key),
         waiting: limits.waiting,
+        max_wait_ms: limits.max_wait_ms,
     }
 }

@@ -8,6 +8,7 @@ use std::sync::{
 };
 
 use raftdeck_machine::{SessionCall, SessionId, SessionOwner, digest};
+use raftdeck_protocol::LocalGroup as _;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{FORWARD_HEADER, GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},

@@ -1,6 +1,7 @@
 //! The gRPC service `Jobs`: one method for each request. Each finds the group, or passes the request to all that it concerns.
 
 use raftdeck_jobs::limits::SESSION_TTL_MS;
+use raftdeck_protocol::{LocalGroup as _, claims};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::GroupSet,
@@ -46,7 +47,7 @@ impl JobsService {
         };
         let leader = self.forwarder.leader_here(group)?;
         let prepared = operations::prepare(&leader.group, request.into_inner(), &caller)?;
-        let details = prepared.details;
+        let details = prepared.details.clone();
         let applied = leader.execute(prepared, &caller).await?;
         operations::answer::<O>(details, applied).map(Response::new)
     }
@@ -88,7 +89,8 @@ impl Jobs for JobsService {
             request.get_mut().claim.as_mut().map_or(Wait::Uncounted, |claim| caller.begin_wait(&mut claim.wait_ms));
         let claim = request.get_ref().claim.clone().unwrap_or_default();
         let available = if self.router.passes_on(&request) {
-            self.fan_out.await_in_any(claim, &caller).await?
+            operations::prepare(self.router.first(), claim.clone(), &caller)?;
+            claims::await_in_any(&self.forwarder, &caller, claim).await?
         } else {
             let group = self.router.for_groups(&request, GroupSet::of_queues(&claim.queues, self.router.count()))?;
             group.until_claimable(request.into_inner(), &caller).await?

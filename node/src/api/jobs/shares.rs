@@ -4,6 +4,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use raftdeck_jobs::{Free, FreeCursor, Holding, Jobs, Op, Reply, SetShare, Share};
 use raftdeck_machine::{decode, encode};
+use raftdeck_protocol::{LocalGroup as _, unexpected};
 use raftdeck_replica::group::{Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
     cluster::check_name,
@@ -13,7 +14,7 @@ use raftdeck_shared::{
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 
-use super::{Forwarder, group::Group, operations::unexpected};
+use super::{Forwarder, group::Group};
 use crate::{
     access::Caller,
     api::call::{self, Call, Record, refusal::stopping},

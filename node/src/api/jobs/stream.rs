@@ -242,20 +242,30 @@ impl CallStream {
         Ok(())
     }
 
-    /// The caller of each call of a frame.
-    fn callers(&self, calls: usize, origins: &[wire::Origin]) -> Result<Vec<Arc<Caller>>, Status> {
+    /// Pairs each call of a frame with its caller, and answers those whose caller is refused.
+    fn with_callers(
+        &mut self,
+        calls: Vec<wire::Call>,
+        origins: &[wire::Origin],
+    ) -> Result<Vec<(wire::Call, Arc<Caller>)>, Status> {
         if !self.is_forwarded {
-            return Ok(vec![Arc::clone(&self.caller); calls]);
+            return Ok(calls.into_iter().map(|call| (call, Arc::clone(&self.caller))).collect());
         }
-        if origins.len() != calls {
-            return Err(Status::invalid_argument(format!("{calls} calls with {} origins", origins.len())));
+        if origins.len() != calls.len() {
+            return Err(Status::invalid_argument(format!("{} calls with {} origins", calls.len(), origins.len())));
         }
-        let mut callers = Vec::with_capacity(calls);
+        let mut paired = Vec::with_capacity(calls.len());
+        let mut calls = calls.into_iter();
         for same in origins.chunk_by(|one, other| one == other) {
-            let caller = Arc::new(Caller::clone(&self.caller).on_behalf_of(Some(same[0].clone()))?);
-            callers.extend(std::iter::repeat_n(caller, same.len()));
+            let caller = self.caller.on_behalf_of(&same[0], &self.forwarder.router.first().context.book).map(Arc::new);
+            for call in calls.by_ref().take(same.len()) {
+                match &caller {
+                    Ok(caller) => paired.push((call, Arc::clone(caller))),
+                    Err(status) => self.answer(call.number, Err(status.clone())),
+                }
+            }
         }
-        Ok(callers)
+        Ok(paired)
     }
 
     /// Hands the calls of a frame to the replicas of their groups. `refused` are the answers to those that were not decoded.
@@ -265,8 +275,7 @@ impl CallStream {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
             return Err(Status::invalid_argument(message));
         }
-        let callers = self.callers(calls.len(), &origins)?;
-        let mut calls = Vec::from_iter(calls.into_iter().zip(callers));
+        let mut calls = self.with_callers(calls, &origins)?;
         let mut refused = BTreeMap::from_iter(refused.into_iter().map(|answer| (answer.number, answer)));
         let mut reads = BTreeMap::from_iter(reads.into_iter().map(|read| (read.call, read)));
         calls.retain_mut(|(call, caller)| {
@@ -325,7 +334,7 @@ impl CallStream {
             let is_limited = caller.principal.queues().is_some();
             let request = match request {
                 Some(call::Request::Keys(request)) => {
-                    self.pass_to_keys(Arc::clone(leader), number, request, &caller);
+                    self.pass_to_keys(Arc::clone(leader), number, request, caller);
                     continue;
                 }
                 request => request,
@@ -334,7 +343,8 @@ impl CallStream {
                 Err(status) => self.answer(number, Err(status)),
                 // The replica sees that the caller has gone when this future is dropped.
                 Ok((prepared, convert)) if self.is_forwarded && prepared.proposal.wait > Some(Duration::ZERO) => {
-                    self.begin_cancellable(number, execute(Arc::clone(leader), prepared, convert, caller).boxed());
+                    let outcome = execute(Arc::clone(leader), prepared, convert, Arc::clone(&caller));
+                    self.begin_cancellable(number, async move { caller.while_unchanged(outcome).await }.boxed());
                 }
                 // The leader reads or writes something first.
                 Ok((prepared, convert))
@@ -381,13 +391,18 @@ impl CallStream {
     }
 
     /// Begins an operation on keys, which another node passes on.
-    fn pass_to_keys(&mut self, leader: Arc<Leader>, number: u64, request: wire::KeysRequest, caller: &Caller) {
+    fn pass_to_keys(&mut self, leader: Arc<Leader>, number: u64, request: wire::KeysRequest, caller: Arc<Caller>) {
         let is_allowed = caller.check("/raftdeck.v1.Jobs/Keys");
         self.lookups.push(Box::pin(async move {
             let outcome = async {
                 is_allowed?;
-                etcd::serve_forwarded(&leader.group.context, &request, leader.group.session(request.session, None)?)
-                    .await
+                etcd::serve_forwarded(
+                    &leader.group.context,
+                    &caller,
+                    &request,
+                    leader.group.session(request.session, None)?,
+                )
+                .await
             };
             (number, outcome.await)
         }));
@@ -421,7 +436,7 @@ impl CallStream {
             return self.answer(number, convert(details, applied));
         }
         self.lookups.push(Box::pin(async move {
-            let applied = leader.complete(details, applied).await;
+            let applied = leader.complete(&details, applied).await;
             (number, applied.and_then(|applied| convert(details, applied)))
         }));
     }
@@ -459,7 +474,7 @@ async fn execute(
     convert: Convert,
     caller: Arc<Caller>,
 ) -> Result<Outcome, Status> {
-    convert(prepared.details, leader.execute(prepared, &caller).await?)
+    convert(prepared.details.clone(), leader.execute(prepared, &caller).await?)
 }
 
 macro_rules! prepare {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use raftdeck_jobs::JobId;
+use raftdeck_protocol::LocalGroup as _;
 use raftdeck_shared::client::CLAIM_WAIT_MAX;
 use tokio::{
     sync::{Notify, oneshot, watch},

@@ -2,6 +2,7 @@
 
 use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
 use raftdeck_machine::Skipped;
+use raftdeck_protocol::unexpected;
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use tonic::Status;
@@ -9,7 +10,7 @@ use tonic::Status;
 use super::{
     convert::lease,
     group::Group,
-    operations::{Details, Serve, unexpected},
+    operations::{Details, Serve},
 };
 use crate::api::call::refusal::stopping;
 

@@ -10,7 +10,7 @@ use raftdeck_diagnosis::Kind;
 use raftdeck_host::{
     address_book::AddressBook,
     clock::wall_ms,
-    faults::Faults,
+    faults::{Fate, Faults},
     resources::free_space::FreeSpace,
     telemetry::{
         latency::{Histogram, Latency},
@@ -18,17 +18,20 @@ use raftdeck_host::{
     },
 };
 use raftdeck_raft::NodeId;
+use raftdeck_replica::codec::summary;
 use raftdeck_shared::{
     client::NotConnected,
     cluster::Timing,
     plain::plain,
     wire::{
-        LinkState, MessageError, MessageRefused, PeerConnected, PeerDisconnected, Problem, ProblemCause,
-        observation::What,
+        LinkState, MessageError, MessageRefused, PeerConnected, PeerDisconnected, Problem, ProblemCause, RaftMessage,
+        SentMessage, observation::What,
     },
 };
 use raftdeck_types::duration::millis;
 use tracing::{info, warn};
+
+use super::tap::Tap;
 
 /// Pause between two measurements of a round trip: by then, the answers to earlier heartbeats have come.
 const MEASURED_EVERY: Duration = Duration::from_secs(1);
@@ -61,6 +64,7 @@ pub struct Links {
     pub(super) faults: Arc<Faults>,
     pub(super) observer: Arc<Observer>,
     pub(super) free_space: Arc<FreeSpace>,
+    pub(crate) tap: Tap,
     timing: Timing,
     links: Mutex<BTreeMap<NodeId, Link>>,
 }
@@ -69,7 +73,7 @@ impl Links {
     /// All links are down.
     #[must_use]
     pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>, timing: Timing) -> Links {
-        Links { faults, observer, free_space, timing, links: Mutex::default() }
+        Links { faults, observer, free_space, tap: Tap::new(), timing, links: Mutex::default() }
     }
 
     /// The state of a link, and the time since its last message.
@@ -97,6 +101,24 @@ impl Links {
 
     pub(crate) fn failures(&self, peer: NodeId) -> u64 {
         self.links.lock().expect("no holder panics").get(&peer).map_or(0, |link| link.failures)
+    }
+
+    /// Tells observers of messages that leave, each with its fate.
+    pub(super) fn report(&self, messages: &[RaftMessage], fates: impl IntoIterator<Item = Fate>) {
+        self.tap.report(messages.iter().zip(fates).filter_map(|(message, fate)| {
+            let fault_delay = match fate {
+                Fate::Passes { delay, held_back, .. } => delay + held_back,
+                Fate::Lost => Duration::ZERO,
+            };
+            let now = self.observer.now();
+            Some(SentMessage {
+                at_ms: now.at_ms,
+                logical: now.logical,
+                delay_ms: u32::try_from(self.timing.message_delay_ms + millis(fault_delay)).unwrap_or(u32::MAX),
+                lost: fate == Fate::Lost || self.faults.is_cut(NodeId(message.to)),
+                ..summary::of_message(message)?
+            })
+        }));
     }
 
     /// A heartbeat leaves.

@@ -12,6 +12,7 @@ mod links;
 mod peer_queues;
 mod receiver;
 mod sender;
+mod tap;
 
 use std::time::Duration;
 
@@ -51,4 +52,6 @@ pub struct Me {
     pub credentials: Credentials,
     /// Time for a peer to answer in each step of a connection.
     pub answer_within: Duration,
+    /// Each frame of messages is held back for so long: the setting `timing.message_delay_ms`.
+    pub message_delay: Duration,
 }

@@ -75,7 +75,8 @@ impl UnknownStreams {
 
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
-    let (gate, silent_max) = (Gate::for_nodes(tls, &receiver.handles), receiver.me.answer_within);
+    let gate = Gate::for_nodes(tls, &receiver.handles, Arc::clone(&receiver.book));
+    let silent_max = receiver.me.answer_within;
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()

@@ -1,11 +1,11 @@
 //! Keeps a stream open to one peer and sends its queued messages.
 //!
 //! Link faults take effect here: a cut drops a whole frame, the others delay, drop or duplicate single messages before
-//! they get into a frame ([`DelayLine`]).
+//! they get into a frame ([`DelayLine`]). Slow motion is no fault: it delays every frame afterwards, as a long cable would.
 
-use std::{sync::Arc, time::Duration};
+use std::{iter::repeat, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use raftdeck_host::{
     address_book::AddressBook,
     clock::wall_ms,
@@ -20,8 +20,9 @@ use raftdeck_shared::{
 };
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::debug;
 
@@ -40,6 +41,9 @@ const FRAME_FULL_BYTES: usize = 2 << 20;
 
 /// Most frames that wait for the connection. Few, because they can no longer be dropped.
 const FRAMES_WAITING_MAX: usize = 4;
+
+/// Most frames that travel in slow motion. Further messages wait, and share a frame.
+const FRAMES_DELAYED_MAX: usize = 256;
 
 type Messages = mpsc::Receiver<wire::RaftMessage>;
 
@@ -75,7 +79,7 @@ pub(super) async fn run(
         };
         debug!("no link to {peer}: {why}");
         links.disconnected(peer, why);
-        if !discard_for(&mut waiting, retry).await {
+        if !discard_for(&links, &mut waiting, retry).await {
             return;
         }
         retry = (retry * 2).min(RETRY_MAX);
@@ -99,7 +103,7 @@ pub(super) async fn run_chunks(
             Err(why) => why.detail,
         };
         debug!("no snapshot connection to {peer}: {why}");
-        if !discard_for(&mut waiting, RETRY_MAX).await {
+        if !discard_for(&links, &mut waiting, RETRY_MAX).await {
             return;
         }
         first = waiting.recv().await;
@@ -171,6 +175,7 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
         sender: Some(me.address.clone()),
     };
     frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
+    let frames = if me.message_delay.is_zero() { frames } else { delayed(frames, me.message_delay) };
     let outgoing = stream::unfold(Outgoing { queue, config, reported }, Outgoing::next_frame).fuse();
     let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
     let opening = async {
@@ -189,6 +194,21 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
         }
         (None, _) => Err(NotConnected::new(ProblemCause::Unspecified, "the peer closed the stream at once")),
     }
+}
+
+/// Returns a queue whose frames reach `frames` after a delay, in order.
+fn delayed(frames: mpsc::Sender<wire::PeerFrame>, delay: Duration) -> mpsc::Sender<wire::PeerFrame> {
+    let (entrance, entered) = mpsc::channel(FRAMES_WAITING_MAX);
+    let travel = move |frame| sleep(delay).map(|()| frame);
+    tokio::spawn(async move {
+        let mut arrivals = ReceiverStream::new(entered).map(travel).buffered(FRAMES_DELAYED_MAX);
+        while let Some(frame) = arrivals.next().await {
+            if frames.send(frame).await.is_err() {
+                return;
+            }
+        }
+    });
+    entrance
 }
 
 /// Sends messages until the link breaks, and returns the error; empty if this node has closed it.
@@ -257,12 +277,16 @@ fn apply_link_fault(
     let now = Instant::now();
     let (fault, fates) = match links.faults.fates(peer, messages.len()) {
         Some(fates) => fates,
-        None if line.is_empty() => return messages,
+        None if line.is_empty() => {
+            links.report(&messages, repeat(Fate::UNHARMED));
+            return messages;
+        }
         None => {
             line.open(now);
             (0, vec![Fate::UNHARMED; messages.len()])
         }
     };
+    links.report(&messages, fates.iter().copied());
     for (message, fate) in messages.into_iter().zip(fates) {
         let bytes = payload_bytes(&message);
         if !line.push(now, (message, bytes), fault, fate) {
@@ -325,11 +349,14 @@ fn describe_end(end: &Result<Option<wire::HelloReply>, tonic::Status>) -> String
 }
 
 /// Drops queued messages, which are out of date once the link is back. Returns false when the queue is closed.
-async fn discard_for(waiting: &mut Messages, time: Duration) -> bool {
+async fn discard_for(links: &Links, waiting: &mut Messages, time: Duration) -> bool {
     let until = Instant::now() + time;
     loop {
         tokio::select! {
-            message = waiting.recv() => if message.is_none() { return false },
+            message = waiting.recv() => match message {
+                Some(message) => links.report(&[message], [Fate::Lost]),
+                None => return false,
+            },
             () = sleep_until(until) => return true,
         }
     }

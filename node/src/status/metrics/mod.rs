@@ -8,6 +8,7 @@
 
 mod etcd;
 mod out;
+mod problems;
 mod process;
 mod scrape;
 

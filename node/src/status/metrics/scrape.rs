@@ -2,7 +2,7 @@
 //!
 //! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
 
-use std::{collections::BTreeMap, fmt, time::UNIX_EPOCH};
+use std::{fmt, time::UNIX_EPOCH};
 
 use prometheus_client::{
     collector::Collector,
@@ -10,7 +10,6 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
-use raftdeck_diagnosis::{Kind, Severity};
 use raftdeck_host::{clock::wall_ms, telemetry::latency::Histogram};
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
@@ -128,7 +127,7 @@ impl Collector for Scrape {
         self.disk_and_network(&mut out)?;
         self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
         self.memory(&mut out)?;
-        self.problems(&mut out)?;
+        super::problems::write(&self.status, &mut out)?;
         self.groups(&mut out)?;
         self.jobs(&mut out)?;
         for (name, help, kind, value) in process::statistics() {
@@ -184,24 +183,15 @@ impl Scrape {
                     (vec![("to", &**name)], status.last.saturating_sub(peer.match_index) as f64)
                 });
             out.gauges("raftdeck_server_follower_lag_entries", "Entries that a follower does not have yet", lags)?;
-            let reached = self.reached(&status.voters);
+            let reached = self.reached(&status.voters, &status.stalled_nodes);
             out.gauge("raftdeck_server_voters", "Members with a vote", status.voters.len() as f64)?;
-            out.gauge("raftdeck_server_voters_reached", "Members with a vote that the leader reaches", reached as f64)?;
+            out.gauge(
+                "raftdeck_server_voters_reached",
+                "Members with a vote that the leader reaches, and that store entries",
+                reached as f64,
+            )?;
         }
         Ok(())
-    }
-
-    /// Every cause has a line at all times, so that a query can tell no problem from no data.
-    fn problems(&self, out: &mut Out<'_>) -> fmt::Result {
-        let labels = |kind: Kind| (kind.name(), kind.severity());
-        let mut counts: BTreeMap<(String, Severity), f64> = Kind::of_nodes().map(|kind| (labels(kind), 0.0)).collect();
-        for problem in &self.status.problems {
-            *counts.entry(labels(Kind::of(problem))).or_default() += 1.0;
-        }
-        let lines = counts
-            .iter()
-            .map(|((cause, severity), count)| (vec![("cause", &**cause), ("severity", severity.name())], *count));
-        out.gauges("raftdeck_problems", "Problems that the node reports, by their cause", lines)
     }
 
     fn memory(&self, out: &mut Out<'_>) -> fmt::Result {
@@ -235,9 +225,9 @@ impl Scrape {
     }
 
     /// How many of these nodes this one reaches, itself included.
-    fn reached(&self, nodes: &[u64]) -> usize {
+    fn reached(&self, nodes: &[u64], stalled: &[u64]) -> usize {
         let peers = self.status.peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| peer.node);
-        peers.chain([self.status.node]).filter(|node| nodes.contains(node)).count()
+        peers.chain([self.status.node]).filter(|node| nodes.contains(node) && !stalled.contains(node)).count()
     }
 
     /// With several groups: a line for each replica of this node.
@@ -256,7 +246,7 @@ impl Scrape {
         gauge("raftdeck_group_moving", "Whether a replica of the group is moving", &|g| flag(g.moving.is_some()))?;
         gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
         gauge("raftdeck_group_replicas_reached", "Replicas that the node reaches", &|g| {
-            self.reached(&g.replicas) as f64
+            self.reached(&g.replicas, &g.stalled_nodes) as f64
         })
     }
 

@@ -24,8 +24,9 @@ from ..errors import NotDone, Refused, Unknown
 from ..leases import logger
 from ..steps import time_left
 from ..values import cut
-from . import context, messages
+from . import context, messages, running
 from .chords import Chord, Expired
+from .repeats import Sender, task_ids
 from .settings import Settings
 from .store import FINAL, NOTICE, OPEN, store_of, value_of
 
@@ -152,6 +153,8 @@ class Backend(KeyValueStoreBackend):
         self, task_id: str, result: Any, request: Any = None, store_result: bool = True, state: str = states.SUCCESS
     ) -> None:
         """The chord comes first: if the process dies, Celery may not repeat a task whose success is stored."""
+        if running.mute_if_cancelled():
+            return
         if request and request.chord:
             self.on_chord_part_return(request, state, result)
         if store_result and not getattr(request, "ignore_result", False):
@@ -171,6 +174,8 @@ class Backend(KeyValueStoreBackend):
             self.app.set_current()
             write()
 
+        if running.mute_if_cancelled():
+            return None
         return context.deferred.get().add(write_for_app) if context.must_not_wait() else write()
 
     def wait_for_pending(self, result: Any, *args: Any, on_message: Any = None, **options: Any) -> Any:
@@ -253,7 +258,7 @@ class Backend(KeyValueStoreBackend):
                 chord.end()
             return
         if len(parts) >= counts.parts:  # Otherwise another run of this part has finished the chord.
-            with context.using("sender", f"chord {counts.begun_at}"):
+            with context.using("sender", Sender(f"chord {counts.begun_at}", counts.is_repeat, task_ids(request.chord))):
                 self._finish_chord(request.chord, parts, shape)
             chord.end()
 

@@ -34,6 +34,7 @@ class Counts(NamedTuple):
     added: int
     size: bytes | None
     begun_at: int  # The revision of the first part tells two chords with the same id apart.
+    is_repeat: bool  # The task was counted before.
 
 
 class Chord:
@@ -82,6 +83,7 @@ class Chord:
             added=sum(key.version for key in added.kvs),
             size=value_of(size),
             begun_at=sum(key.create_revision for key in parts.kvs),
+            is_repeat=not reply.succeeded,
         )
 
     def renew(self) -> None:

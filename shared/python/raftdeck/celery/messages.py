@@ -4,9 +4,8 @@
 
 import hashlib
 import re
-import secrets
 import time
-from collections import Counter
+from collections.abc import Callable
 from datetime import datetime, timezone
 from functools import lru_cache
 from typing import Any
@@ -21,6 +20,7 @@ Message = dict[str, Any]
 
 NAME_BYTES_MAX = 128
 TASK_ID_BYTES_MAX = 64  # in a unique key
+KEYS_PER_QUERY = 30  # A query has at most 4 KiB.
 PRIORITY_MAX = 9
 ATTEMPTS_MAX = 1000
 
@@ -34,6 +34,7 @@ CLIENT_REPEATS_WITHIN = 600
 SENT = "raftdeck_sent"
 RECEIVED = "raftdeck"
 BEGUN_BY_0_3 = "0.3"  # in both: a sender of that release has begun the workflow, and may wait for its results
+MAY_HAVE_RUN = "may_have_run"  # in the second
 
 # An attempt fails only if its worker ends, so the next one need not wait long.
 RETRY_DELAY_MS = 100
@@ -75,6 +76,9 @@ def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
         properties[RECEIVED]["max_attempts"] = sent["max_attempts"]
     if not isinstance(sent, dict) or sent.get(BEGUN_BY_0_3):
         properties[RECEIVED][BEGUN_BY_0_3] = True
+    # A job that was given back has not used up an attempt, but has a step that says so.
+    if job.attempt > 1 or getattr(job, "steps", None):
+        properties[RECEIVED][MAY_HAVE_RUN] = True
     properties["delivery_info"]["redelivered"] = job.attempt > 1
     return message
 
@@ -84,13 +88,13 @@ def receipt(request: Any) -> dict[str, int]:
     return dict((getattr(request, "properties", None) or {}).get(RECEIVED, {}))
 
 
-def new_job(queue: str, message: Message, settings: Settings) -> wire.NewJob:
+def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[str, Any], str]) -> wire.NewJob:
     headers, properties = message["headers"], message["properties"]
     task_id = str(headers.get("id") or properties.get("correlation_id") or "")
     max_attempts = min(settings.max_attempts, ATTEMPTS_MAX - SPARE_ATTEMPTS)
     # When kombu repeats a message, it passes the same properties.
     if SENT not in properties:
-        properties[SENT] = {"nonce": _nonce(task_id, headers), "max_attempts": max_attempts}
+        properties[SENT] = {"nonce": nonce(task_id, headers), "max_attempts": max_attempts}
         if BEGUN_BY_0_3 in receipt(context.running_request()):
             properties[SENT][BEGUN_BY_0_3] = True
     is_of_task = context.role() == context.Role.TASK
@@ -117,18 +121,6 @@ def unique_key(application: str, task_id: str, nonce: str) -> str:
 
 def digest(data: bytes) -> str:
     return hashlib.blake2b(data, digest_size=8).hexdigest()
-
-
-def _nonce(task_id: str, headers: dict[str, Any]) -> str:
-    """Tells apart the messages with one task id. A task that runs again derives the same ones as in its first run."""
-    sender = context.of_thread().get("sender")
-    if task_id and not sender and (request := context.running_request()) and (job := receipt(request).get("job")):
-        sent = vars(request).setdefault("_raftdeck_sent", Counter())
-        sent[task_id] += 1
-        sender = f"job {job} {sent[task_id]}"
-    if not (task_id and sender):
-        return secrets.token_hex(8)
-    return digest(f"{sender} {task_id} {headers.get('task')} {headers.get('group')}".encode())
 
 
 @lru_cache(4096)

@@ -20,10 +20,12 @@ FILES = ("ca", "cert", "key", "token_file")
 # The least and the greatest value.
 NUMBERS = {"lease": (1, 86_400), "max_attempts": (1, 1000), "highest_priority": (0, 255), "deduplicate": (1, 86_400)}
 
+FLAGS = {"true": True, "1": True, "false": False, "0": False}
+
 ORDERS = {"round_robin": Order.IN_TURN, "priority": Order.AS_LISTED, "sorted": Order.AS_LISTED, "oldest": Order.OLDEST}
 
 # Celery prints its URLs, so a token is not among them.
-IN_URLS = (*FILES, *NUMBERS, "queue_order_strategy")
+IN_URLS = (*FILES, *NUMBERS, "isolate", "queue_order_strategy")
 OWN = (*IN_URLS, "token", "global_keyprefix")
 
 # kombu reads these by itself.
@@ -54,8 +56,9 @@ class Settings:
     token_file: str | None = None
     token: str | None = None
     lease: int = 30  # seconds
-    deduplicate: int = 3600  # seconds
+    deduplicate: int = 0  # seconds; with 0, a unique key ends with its job
     max_attempts: int = 25
+    isolate: bool = False
     highest_priority: int = 0
     queue_order_strategy: str = "round_robin"
 
@@ -135,6 +138,10 @@ def _value(option: str, given: object) -> Any:
         if not (text.isdecimal() and least <= int(text) <= greatest):
             raise ValueError(f"expected a whole number from {least} to {greatest} for {option}, got {given!r}")
         return int(text)
+    if option == "isolate":
+        if text.lower() not in FLAGS:
+            raise ValueError(f"expected true or false for {option}, got {given!r}")
+        return FLAGS[text.lower()]
     if option == "queue_order_strategy" and text not in ORDERS:
         warn_of_ignored(f"the queue_order_strategy {text!r}; expected one of {', '.join(ORDERS)}")
         return Settings.queue_order_strategy

@@ -16,7 +16,6 @@ from urllib.parse import quote
 
 from amqp.protocol import queue_declare_ok_t
 from celery import canvas, current_app, signals
-from celery.worker import state
 from kombu.exceptions import ChannelError
 from kombu.transport import virtual
 from kombu.utils.uuid import uuid
@@ -27,13 +26,13 @@ from ..caller import TIMEOUT, count_groups
 from ..errors import NotDone, Unknown
 from ..leases import DONE, RELEASED
 from ..steps import run
-from . import broadcasts, context, messages, revokes
+from . import broadcasts, context, messages, repeats, revokes, running
 from .broadcasts import Subscription
-from .consumer import Delivery, Inbox, JobConsumer
+from .consumer import INTERRUPTED, Inbox, JobConsumer
 from .context import Role
+from .delivery import Delivery
 from .messages import Message, queue_name
 from .publisher import OF_CLIENT, ProducerBatch, Publisher, batched
-from .requests import REVOKED
 from .settings import Settings, client_of, reportable, warn_of_ignored
 from .store import store_of
 
@@ -51,7 +50,7 @@ class Channel(virtual.Channel):
 
     def __init__(self, connection: "Transport", **options: Any) -> None:
         super().__init__(connection, **options)
-        self.unsettled: dict[Tag, Delivery] = {}  # A task's request takes its own from here.
+        self.unsettled: dict[Tag, Delivery] = {}
         self._transport = connection
         self._store = connection.store
         self._tags: dict[str, str] = {}  # the queue of each consumer
@@ -105,7 +104,7 @@ class Channel(virtual.Channel):
         for queue in queues:
             if exchange and not queue:
                 self._broadcast(exchange, message)
-            else:
+            elif not running.mute_if_cancelled():
                 self._transport.publisher.publish(queue, message)
 
     def create_publish_batch(self, max_size: int) -> ProducerBatch:
@@ -143,21 +142,21 @@ class Channel(virtual.Channel):
         self._transport.set_prefetch(prefetch_count)
 
     def basic_ack(self, delivery_tag: Tag, multiple: bool = False) -> None:
-        if delivery_tag not in self.unsettled:
-            return
         tags = list(self.unsettled) if multiple else [delivery_tag]
-        for tag in tags[: tags.index(delivery_tag) + 1]:
-            delivery = self.unsettled.pop(tag)
-            is_revoked = str(delivery.message["headers"].get("id")) in state.revoked
-            context.deferred.get().after_all(partial(delivery.settle, REVOKED if is_revoked else DONE))
+        for tag in tags[: tags.index(delivery_tag) + 1] if delivery_tag in tags else []:
+            if delivery := self.unsettled.get(tag):
+                delivery.acknowledge()
 
     def basic_reject(self, delivery_tag: Tag, requeue: bool = False) -> None:
-        if delivery := self.unsettled.pop(delivery_tag, None):
-            delivery.settle(delivery.rejection(requeue))
+        if delivery := self.unsettled.get(delivery_tag):
+            task = delivery.message["headers"].get("task")
+            is_unknown = task and context.role() == Role.LOOP and str(task) not in current_app.tasks
+            delivery.reject(requeue, f"NotRegistered: this worker has no task {task!r}" if is_unknown else "")
 
     def basic_recover(self, requeue: bool = False) -> None:
-        while self.unsettled:
-            self.unsettled.popitem()[1].settle(RELEASED)
+        for delivery in list(self.unsettled.values()):
+            if delivery.is_open():
+                delivery.settle(INTERRUPTED if delivery.outcome else RELEASED)
 
     def close(self) -> None:
         if self._transport.consumes_here():
@@ -173,6 +172,7 @@ class Channel(virtual.Channel):
             delivery.settle(DONE)
         else:
             self.unsettled[tag] = delivery
+            delivery.on_settle = partial(self.unsettled.pop, tag, None)
             if context.role() != Role.LOOP:  # Only Celery's worker says when it starts a message.
                 delivery.consumer.engine.start(lease)
         return self.Message(delivery.message, channel=self)
@@ -181,7 +181,8 @@ class Channel(virtual.Channel):
         is_event = exchange == self._transport.event_exchange
         is_control = exchange.endswith(".pidbox")
         if is_event or (is_control and exchange.startswith("reply.")):
-            broadcasts.outbox.get().add(self._store, exchange, is_event, messages.encode(message))
+            to_0_3 = message["headers"].get("ticket") in broadcasts.tickets_of_0_3
+            broadcasts.outbox.get().add(self._store, exchange, is_event, to_0_3, messages.encode(message))
         elif context.must_not_wait():
             context.deferred.get().add(partial(self._broadcast, exchange, message))
         else:
@@ -293,7 +294,7 @@ class Transport(virtual.Transport):
 
     def subscribe(self, queue: str, exchange: str) -> Subscription:
         known = self.subscriptions.get(queue, {}).get(exchange)
-        subscription = known or Subscription(self.store, exchange)
+        subscription = known or Subscription(self.store, exchange, self.settings.was_unnamed)
         return self.subscriptions.setdefault(queue, {}).setdefault(exchange, subscription)
 
     def cancel(self, queue: str) -> None:
@@ -332,6 +333,7 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
 
 
 signals.worker_init.connect(_on_worker_init)
+signals.task_prerun.connect(repeats.on_task_prerun)
 
 # Celery tells a transport neither where a group begins nor where it ends.
 canvas.group.apply_async = batched(canvas.group.apply_async)

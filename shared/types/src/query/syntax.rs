@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::{Comparison, NameField, NumberField, Pattern, Query, Term, Test, TextField, matching::folded};
-use crate::{JobState, duration};
+use crate::{
+    JobState, Subject, check_queue_name, duration,
+    validation::{self, Invalid},
+};
 
 /// Maximum length of a query, and maximum number of its conditions. Each condition is evaluated for each job.
 const QUERY_BYTES_MAX: usize = 4096;
@@ -77,6 +80,8 @@ pub enum QueryError {
     UnknownField(String),
     #[error("{condition} is not a filter: expected {expected}")]
     Malformed { condition: String, expected: String },
+    #[error("{condition} is not a filter: {invalid}")]
+    ImpossibleName { condition: String, invalid: Invalid },
 }
 
 /// The states that a word stands for: the name of one, `waiting`, `failed`, `unfinished` or `finished`. An unambiguous beginning of
@@ -178,18 +183,52 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
             Test::State(named.collect::<Result<Vec<_>, _>>()?.concat())
         }
         Field::Name(field) => {
+            if values.iter().skip(1).any(|value| is_condition(value)) {
+                return Err(malformed("a space between conditions, and commas only between names"));
+            }
             let pattern = |value: &str| {
                 if !value.starts_with('"') && value.contains(['|', '(', ')', '[', ';', '!']) {
                     return Err(malformed("names with commas between them, or a name in quotes"));
                 }
                 let is_glob = value.contains('*') && !value.starts_with('"');
-                text_of(value).map(if is_glob { Pattern::Glob } else { Pattern::Exact })
+                let pattern = text_of(value).map(if is_glob { Pattern::Glob } else { Pattern::Exact })?;
+                field
+                    .check(&pattern)
+                    .map_err(|invalid| QueryError::ImpossibleName { condition: excerpt(word), invalid })?;
+                Ok(pattern)
             };
             Test::Name(field, values.into_iter().map(pattern).collect::<Result<_, _>>()?)
         }
         Field::Text(field) => Test::Text(field, searched(value)?),
     };
     Ok(Term { is_negated, test })
+}
+
+/// Whether a text begins with a field and an operator. As an item of a list, it would widen the query that it was meant to narrow.
+fn is_condition(text: &str) -> bool {
+    let Some((name, _)) = text.split_once([':', '=', '<', '>']) else { return false };
+    Query::field_names().any(|field| field.eq_ignore_ascii_case(name))
+}
+
+impl NameField {
+    /// Refuses a name that no job can have. Under a negation, it would match every job.
+    fn check(self, pattern: &Pattern) -> Result<(), Invalid> {
+        let what = match self {
+            NameField::Queue => Subject::Queue,
+            NameField::Handler => Subject::Handler,
+            NameField::Batch => Subject::Batch,
+            NameField::Schedule => Subject::Schedule,
+            NameField::Key | NameField::Unique | NameField::Cause => return Ok(()),
+        };
+        match pattern {
+            Pattern::Exact(name) if self == NameField::Queue => check_queue_name(name),
+            Pattern::Exact(name) => validation::name(what, name),
+            Pattern::Glob(glob) => {
+                let separators: &[char] = if self == NameField::Queue { &['*', '{', '}', '@'] } else { &['*'] };
+                glob.split(separators).filter(|part| !part.is_empty()).try_for_each(|part| validation::name(what, part))
+            }
+        }
+    }
 }
 
 fn split_outside_quotes(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {

@@ -36,7 +36,8 @@ fn each_condition_and_its_negation() {
         assert!(matches(text), "{text}");
         assert!(!matches(&format!("!{text}")), "!{text}");
     }
-    let failing = r#"state:waiting|queue:mail|queue:"mail*"|queue:mail.eu*u|batch:*|id:1|due<1h|age>1m|payload:send|row:1042|id!=17"#;
+    let failing =
+        r#"state:waiting|queue:mail|key:"an*"|queue:mail.eu*u|batch:*|id:1|due<1h|age>1m|payload:send|row:1042|id!=17"#;
     for text in failing.split('|') {
         assert!(!matches(text), "{text}");
         assert!(matches(&format!("!{text}")), "!{text}");
@@ -57,6 +58,12 @@ fn what_cannot_be_evaluated_is_refused() {
         ("!queue:mail|news", "!queue:mail|news is not a filter"),
         ("!error:timeout,401", "!error:timeout,401 is not a filter"),
         ("!error:time*", "!error:time* is not a filter"),
+        ("queue:mail,age>30d", "queue:mail,age>30d is not a filter: expected a space between conditions"),
+        ("key:a,State:failed", "key:a,State:failed is not a filter: expected a space between conditions"),
+        ("queue:mail,aeg>30d", "queue:mail,aeg>30d is not a filter: queue is \"aeg>30d\", only a-z"),
+        ("!handler:$NAME", "!handler:$NAME is not a filter: handler is \"$NAME\", only a-z"),
+        ("!batch:a?*", "!batch:a?* is not a filter: batch is \"a?\", only a-z"),
+        ("!queue:\"mail*\"", "!queue:\"mail*\" is not a filter: queue is"),
         ("a or b", "or is not a filter"),
         ("a OR b", "OR is not a filter"),
         ("error:\"bad api", "error:\"bad api is not a filter: expected quotes"),

@@ -151,11 +151,14 @@ fn parse(text: &str, name: &str) -> Config {
     for (name, _) in &known {
         let _ = config.keys.set(name.get_ref(), &[], |_| false);
     }
-    // The keys of lists give way, so that a file stays right when a list gets another action.
+    // The keys of lists and of newer actions give way, so that a file stays right when the console gets another action.
     let yields = |binding: &Binding| {
-        let is_of_list =
-            matches!(binding.when, When::List(_) | When::Lists) || matches!(binding.name, "admin" | "problems");
-        is_of_list && known.iter().all(|(name, _)| name.get_ref() != binding.name)
+        let is_newer = matches!(binding.when, When::List(_) | When::Lists)
+            || matches!(
+                binding.name,
+                "admin" | "problems" | "slow-replay" | "timeout" | "stage" | "matrix" | "message"
+            );
+        is_newer && known.iter().all(|(name, _)| name.get_ref() != binding.name)
     };
     for (action, keys) in &file.keys {
         let parsed: Result<Vec<Key>, (Range<usize>, String)> =

@@ -11,16 +11,20 @@ use std::{
 
 use anyhow::bail;
 use crossterm::event::{self, Event, KeyCode, KeyEvent, MouseButton, MouseEventKind};
-use raftdeck_control::{signals::Signals, terminal_input};
+use raftdeck_control::{
+    signals::{self, Signals},
+    terminal_input,
+};
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     sync::{mpsc, oneshot},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
     editor,
+    ending::End,
     rpc::Rpc,
     screenshot,
     settings::{self, ConsoleArgs},
@@ -30,7 +34,7 @@ use super::{
 use crate::{
     history::{recording::Writer, simulation::Stretch},
     model::{
-        Drawn, FRAME, Model, NEWS_EVERY,
+        Drawn, FRAME, Model, NEWS_EVERY, PICTURE_FRAME,
         msg::{Body, Effect, Msg},
         view::View,
     },
@@ -54,6 +58,9 @@ const WHEEL: isize = 3;
 
 /// Another reader of the terminal, such as an editor, waits at most this long for its turn.
 const INPUT_TURN: Duration = Duration::from_millis(250);
+
+/// The Ctrl-C that has ended an editor reaches the listeners of this process within this time.
+const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 
 fn next_event() -> io::Result<Event> {
     loop {
@@ -120,6 +127,8 @@ pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
     }
     let before = model.live.node(*slot).filter(|node| node.live()).and_then(Node::last_status);
     match (news, before) {
+        // The picture asks for its own frames while messages travel.
+        (NodeMsg::Sent(_), _) => false,
         (NodeMsg::Status(status), Some(before)) => !status.has_only_aged(before),
         _ => true,
     }
@@ -161,7 +170,7 @@ pub(crate) struct EventLoop {
 impl EventLoop {
     /// Keys are handled at once. Messages of nodes are taken together, at intervals of [`NEWS_EVERY`], so that the loop does
     /// not run for each of them.
-    pub(crate) async fn run(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn run(&mut self) -> anyhow::Result<End> {
         let [mut last_frame, mut last_taken, mut last_tick] = [Instant::now(); 3];
         self.draw()?;
         let mut changed = false;
@@ -183,7 +192,7 @@ impl EventLoop {
                     self.screen.resume()?;
                     urgent = true;
                 }
-                _ = self.signals.next() => return Ok(()),
+                _ = self.signals.next() => return Ok(End::Forced),
                 _ = &mut self.input_gone => bail!("the terminal's input ended"),
             }
             last_taken = Instant::now();
@@ -197,6 +206,7 @@ impl EventLoop {
             // Ticks do not depend on frames or on other messages, of which a busy cluster causes many.
             if redraw_after.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
                 last_tick = Instant::now();
+                urgent |= redraw_after == Some(PICTURE_FRAME);
                 batch.push(self.msg(Body::Tick));
             }
             'batch: for mut msg in batch {
@@ -215,7 +225,12 @@ impl EventLoop {
                 changed |= changes_screen(&self.model, &msg.body);
                 for effect in update(&mut self.model, msg) {
                     match effect {
-                        Effect::Quit => return Ok(()),
+                        Effect::Quit => return Ok(End::Quit),
+                        Effect::Edit(text) => {
+                            if let Some(end) = self.edit(text).await? {
+                                return Ok(end);
+                            }
+                        }
                         // The rest of the batch is about the cluster before.
                         Effect::Context(name) if self.switch(&name).await => break 'batch,
                         effect => self.execute(effect).await?,
@@ -299,7 +314,7 @@ impl EventLoop {
     async fn execute(&mut self, effect: Effect) -> io::Result<()> {
         match effect {
             Effect::Suspend => self.suspend().await?,
-            Effect::Edit(text) => self.edit(text).await?,
+
             Effect::Repaint => self.screen.repaint()?,
             Effect::Mouse(on) => self.screen.mouse(on)?,
             Effect::Copy(text) => {
@@ -360,15 +375,23 @@ impl EventLoop {
     }
 
     /// Gives the terminal to the editor until that has ended.
-    async fn edit(&mut self, text: String) -> io::Result<()> {
+    async fn edit(&mut self, text: String) -> io::Result<Option<End>> {
+        signals::ignore_interrupt(true);
         terminal::leave();
-        let edited = tokio::task::spawn_blocking(move || editor::edit(&text)).await?;
+        let editing = async {
+            let edited = tokio::task::spawn_blocking(move || editor::edit(&text)).await;
+            sleep(SIGNAL_DELAY).await;
+            edited
+        };
+        let edited = self.signals.or("the editor", editing).await;
+        signals::ignore_interrupt(false);
+        let Ok(edited) = edited else { return Ok(Some(End::Forced)) };
         self.screen.resume()?;
         self.tell(match edited {
             Ok(text) => Body::Edited(text),
             Err(error) => Body::Notice(Err(clean(&format!("{error:#}; the field is unchanged")))),
         });
-        Ok(())
+        Ok(None)
     }
 
     /// Suspends the process until the shell resumes it. Without job control, returns at once.

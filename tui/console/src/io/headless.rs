@@ -69,7 +69,10 @@ impl Headless {
         let news = match event {
             Event::Snapshot(raw) => NodeMsg::Snapshot(Arc::new(Status::from_wire(raw))),
             Event::Status(raw) => NodeMsg::Status(Arc::new(Status::from_wire(raw))),
-            Event::Observations(wire::Observations { list }) => {
+            Event::Observations(wire::Observations { list, sent }) => {
+                for message in sent {
+                    self.update(run_ms, Body::Node(Slot(node), NodeMsg::Sent(message)));
+                }
                 for observation in list {
                     self.update(run_ms, Body::Node(Slot(node), NodeMsg::Observed(Arc::new(observation))));
                 }

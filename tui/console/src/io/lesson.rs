@@ -17,6 +17,7 @@ use anyhow::{Context as _, bail};
 use raftdeck_control::{
     cluster::Target,
     scenario::{Interrupt, real::Real, state::State},
+    verbs::Verbs,
 };
 use raftdeck_scenario::{
     action::ActionKind,
@@ -43,11 +44,16 @@ use crate::{
 const SEEN_AFTER: Duration = Duration::from_millis(200);
 
 /// Starts to run a lesson. It ends when the first value is dropped.
-pub(crate) fn start(target: &Target, lesson: Lesson, sender: EventSender) -> (Interrupt, mpsc::Sender<Order>) {
+pub(crate) fn start(
+    target: &Target,
+    verbs: Verbs,
+    lesson: Lesson,
+    sender: EventSender,
+) -> (Interrupt, mpsc::Sender<Order>) {
     let (orders, inbox) = mpsc::channel();
     let (interrupt, running) = Interrupt::new();
     let interrupted = Arc::clone(&running.interrupted);
-    let world = Real::new(target.clone(), Arc::clone(&interrupted));
+    let world = Real::new(target.clone(), verbs, Arc::clone(&interrupted));
     let runtime = Handle::current();
     thread::spawn(move || {
         let (_running, _entered) = (running, runtime.enter()); // The clients of a lesson open connections.

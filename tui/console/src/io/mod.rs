@@ -5,6 +5,7 @@
 
 pub(crate) mod config;
 mod editor;
+pub(crate) mod ending;
 pub(crate) mod event_loop;
 mod frame;
 pub mod headless;

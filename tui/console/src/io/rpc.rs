@@ -11,7 +11,7 @@ use raftdeck_control::{
     cluster::Target,
     launch::{Folder, Log},
 };
-use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::ProcessLogRequest};
+use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::NodeId, wire::ProcessLogRequest};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     lists::{
         row::lines,
-        source::{Api, CALL_MAX},
+        source::{CALL_MAX, Reader},
     },
     model::{
         lesson::Order,
@@ -40,7 +40,7 @@ const LOG_BYTES_MAX: u64 = 256 << 10;
 pub(crate) struct Rpc {
     /// The tasks, by slot.
     connections: Arc<Mutex<Vec<AbortHandle>>>,
-    api: Arc<Api>,
+    reader: Reader,
     runner: Runner,
     sender: EventSender,
     keys_every: watch::Sender<Option<Duration>>,
@@ -51,12 +51,13 @@ pub(crate) struct Rpc {
 impl Rpc {
     /// Starts a task for each node, without waiting for any node.
     pub(crate) fn open(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
-        let api = Api::new(Target { caller: Caller::Silent, ..target.clone() })
-            .map_err(|why| anyhow::anyhow!("{}", why.message()))?;
-        let runner = Runner::new(api.target.clone(), sender.clone());
+        let silent = Target { caller: Caller::Silent, ..target.clone() };
+        let client = Client::with_credentials(target.credentials.clone(), target.addresses())?;
+        let reader = Reader::new(silent.clone(), client, CALL_MAX);
+        let runner = Runner::new(silent, sender.clone());
         let rpc = Rpc {
             connections: Arc::default(),
-            api: Arc::new(api),
+            reader,
             runner,
             sender: sender.clone(),
             keys_every: Default::default(),
@@ -74,11 +75,11 @@ impl Rpc {
 
     /// Starts to watch the node of a slot at this address, instead of the address before.
     pub(crate) fn reach(&self, slot: Slot, address: &str) {
-        let Ok(channel) = self.api.target.credentials.channel(address) else { return };
+        let Ok(channel) = self.reader.target.credentials.channel(address) else { return };
         let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
         let connected = Arc::default();
         let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
-        let has_tls = self.api.target.has_tls();
+        let has_tls = self.reader.target.has_tls();
         let stream = streams::watch_and_notify(slot, channel, has_tls, self.sender.clone(), connected);
         let watch = tokio::spawn(join3(stream, keys, journal)).abort_handle();
         let mut connections = self.connections.lock().expect("no holder panics");
@@ -125,13 +126,14 @@ impl Rpc {
             }),
             Effect::Ask(list, part, request) => self.answer(async move {
                 let read = match part {
-                    Part::Rows => list.read,
+                    Part::Rows | Part::Marks => list.read,
                     Part::Count => list.count,
                     Part::Details => list.read_details,
                 };
                 let (query, read) = (request.query.clone(), read.expect("only what a list has is asked for"));
-                let answer =
-                    timeout(3 * CALL_MAX, read(rpc.api, *request)).await.unwrap_or_else(|_| Err("no answer".into()));
+                let answer = timeout(3 * CALL_MAX, read(rpc.reader.with_routes(request.routes.clone()), *request))
+                    .await
+                    .unwrap_or_else(|_| Err("no answer".into()));
                 Body::Table(list.name, part, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
             }),
             Effect::ReadLog { slot, id, api } => {
@@ -146,7 +148,7 @@ impl Rpc {
             Log::new(folder.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())
         };
         let ask = || {
-            self.api.admin((address, None), ProcessLogRequest {}, |mut admin, request| async move {
+            self.reader.admin((address, None), ProcessLogRequest {}, |mut admin, request| async move {
                 admin.process_log(request).await
             })
         };
@@ -168,7 +170,7 @@ impl Rpc {
         node: NodeId,
         work: impl FnOnce(&Folder, &NodeEntry) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let folder = self.api.target.folder.clone().ok_or("the files of this node are not on this machine")?;
+        let folder = self.reader.target.folder.clone().ok_or("the files of this node are not on this machine")?;
         let work = tokio::task::spawn_blocking(move || {
             let folder = Folder::open(&folder.dir)?;
             let entry = folder.file.nodes.iter().find(|entry| entry.id == node).cloned();

@@ -16,6 +16,7 @@ use raftdeck_control::{
     cluster::Target,
     commands::{Command, Context, Runs, Shown, child},
     failure::Failure,
+    submission::Step,
 };
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
@@ -131,7 +132,7 @@ impl Runner {
             None
         };
         let (writes, written) = mpsc::sync_channel(WRITES_MAX);
-        let pipe = Arc::new(Pipe { writes, progress: Mutex::default() });
+        let pipe = Arc::new(Pipe { writes, progress: Mutex::default(), steps: Mutex::default() });
         let target = Target { caller: Caller::Capturing(pipe.clone()), ..self.target.clone() };
         let work = move || async move {
             if command.verb.runs == Runs::InChild {
@@ -149,6 +150,10 @@ impl Runner {
             let progress = pipe.progress.lock().expect("no holder panics").take();
             if let Some(text) = progress {
                 self.send(Body::Progress(act, text)).await;
+            }
+            let steps = std::mem::take(&mut *pipe.steps.lock().expect("no holder panics"));
+            for step in steps {
+                self.send(Body::Submit(act, step)).await;
             }
             if let Ok(ended) = ended {
                 return ended;
@@ -191,11 +196,21 @@ struct Pipe {
     writes: mpsc::SyncSender<Vec<u8>>,
     /// The newest progress that was not passed on yet.
     progress: Mutex<Option<String>>,
+    steps: Mutex<Vec<Step>>,
 }
 
 impl Sink for Pipe {
     fn write(&self, bytes: &[u8]) {
         let _ = self.writes.send(bytes.to_vec()); // The console may have ended.
+    }
+
+    fn submit_step(&self, step: Step) {
+        self.steps.lock().expect("no holder panics").push(step);
+    }
+
+    /// The page of a command fills the terminal, except for its frame.
+    fn columns(&self) -> Option<usize> {
+        usize::from(crossterm::terminal::size().ok()?.0).checked_sub(2)
     }
 
     fn progress(&self, text: String) {

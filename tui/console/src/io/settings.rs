@@ -104,6 +104,14 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         *first += "; the console is read-only until the file is right";
     }
     (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
+    if let Some(target) = target.filter(|target| target.fallback.is_some()) {
+        let refusal = target.check_changeable().err();
+        model.read_only |= refusal.is_some();
+        model.notify(
+            Tone::Warn,
+            clean(&refusal.unwrap_or_else(|| format!("this is the installed cluster {}", target.name()))),
+        );
+    }
     if let Some(hint) = console_args.hint
         && !model.read_only
     {

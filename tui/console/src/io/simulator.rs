@@ -100,6 +100,7 @@ impl Converter {
                 of_node(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why), cause: None })
             }
             Update::Observed(o) => of_node(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
+            Update::Sent(message) => of_node(&NodeId(message.from), NodeMsg::Sent(message)),
             Update::Keys(id, keys) => Some(Fact::Keys(*self.slots.get(&id)?, Some(Ok(keys)))),
             Update::Action(text, action) => Some(Fact::Script { text: clean(&text), action }),
             Update::Answer(text) => Some(Fact::Own(Tone::Plain, clean(&text))),

@@ -235,6 +235,7 @@ impl Watch {
             from_seq,
             boot_id: self.boot_id.clone(),
             typed_only: true,
+            with_messages: true,
             ..Default::default()
         });
         let opening = async {
@@ -302,7 +303,11 @@ impl Watch {
                 self.sender.newest.put(self.slot, self.sender.clock.now(), status);
                 self.report_lost();
             }
-            Event::Observations(wire::Observations { list }) => {
+            Event::Observations(wire::Observations { list, sent }) => {
+                for message in sent {
+                    // They are a sample, so one that finds the queue full is not missed.
+                    self.try_send(NodeMsg::Sent(message));
+                }
                 for mut observation in list {
                     // It is the same in the whole stream, and would be most of a long history.
                     observation.boot_id = String::new();

@@ -188,10 +188,26 @@ fn shape(symbol: &str, left: u16) -> Option<String> {
     let rectangles = match symbol.chars().next()? {
         '─' => vec![ACROSS],
         '│' => vec![DOWN],
-        '┌' => vec![TO_RIGHT, TO_BOTTOM],
-        '┐' => vec![TO_LEFT, TO_BOTTOM],
-        '└' => vec![TO_RIGHT, TO_TOP],
-        '┘' => vec![TO_LEFT, TO_TOP],
+        '┌' | '╭' => vec![TO_RIGHT, TO_BOTTOM],
+        '┐' | '╮' => vec![TO_LEFT, TO_BOTTOM],
+        '└' | '╰' => vec![TO_RIGHT, TO_TOP],
+        '┘' | '╯' => vec![TO_LEFT, TO_TOP],
+        '├' => vec![DOWN, TO_RIGHT],
+        '┤' => vec![DOWN, TO_LEFT],
+        '━' => vec![[0.0, 8.0, 9.0, 3.0]],
+        '┃' => vec![[3.0, 0.0, 3.0, 18.0]],
+        '┏' => vec![[3.0, 8.0, 6.0, 3.0], [3.0, 8.0, 3.0, 10.0]],
+        '┓' => vec![[0.0, 8.0, 6.0, 3.0], [3.0, 8.0, 3.0, 10.0]],
+        '┗' => vec![[3.0, 8.0, 6.0, 3.0], [3.0, 0.0, 3.0, 11.0]],
+        '┛' => vec![[0.0, 8.0, 6.0, 3.0], [3.0, 0.0, 3.0, 11.0]],
+        '╌' => vec![[2.0, 9.0, 5.0, 1.0]],
+        '╎' => vec![[4.0, 2.0, 1.0, 5.0], [4.0, 11.0, 1.0, 5.0]],
+        // Each bit of a Braille character is a dot at one of these places.
+        braille @ '\u{2801}'..='\u{28ff}' => {
+            let dots = [(1, 1), (1, 6), (1, 10), (6, 1), (6, 6), (6, 10), (1, 15), (6, 15)].into_iter().enumerate();
+            let set = dots.filter(|(bit, _)| (braille as u32 >> bit) & 1 == 1);
+            set.map(|(_, (x, y))| [f64::from(x), f64::from(y), 2.0, 2.0]).collect()
+        }
         '░' => (0..6).map(|n| [1.0 + f64::from(n % 2) * 4.0, 2.0 + f64::from(n / 2) * 5.0, 2.0, 2.0]).collect(),
         // Eighths of the height, from below.
         bar @ '▁'..='█' => {

@@ -1,5 +1,7 @@
 //! The backups that were taken, as far as the audit logs have them.
 
+use raftdeck_control::read::audit::BACKUP_TEXT;
+
 use super::{
     audit,
     declaration::{Does, FormSpec, List, Word, on},
@@ -8,7 +10,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "backups",
     about: "when backups were taken, and by whom",
-    read: Some(|api, request| Box::pin(audit::read(api, request, "to make a backup"))),
+    read: Some(|reader, _| Box::pin(audit::read(reader, BACKUP_TEXT))),
     empty: "none among the last requests (A takes one)",
     actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],
     ..audit::LIST

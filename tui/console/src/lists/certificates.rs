@@ -1,20 +1,18 @@
 //! The certificates in the folder that the cluster file names, on this machine.
 
-use std::sync::Arc;
-
-use raftdeck_control::text::certificates::{Listed, listed};
+use raftdeck_control::read::certificates::{Listed, listed};
 
 use super::{
     declaration::{Does, FormSpec, List, Word, on},
     row::Table,
-    source::{Answer, Api, Request},
+    source::{Answer, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
     name: "certificates",
     about: "certificates, and when they expire",
     columns: &[("file", 0), ("days", 0), ("expires", 1), ("owner", 0)],
-    read: Some(|api, request| Box::pin(read(api, request))),
+    read: Some(|reader, request| Box::pin(read(reader, request))),
     actions: &[
         on(&["A"], "add-certificate", "make a certificate for a person or a program", Does::Form(&CLIENT)),
         on(&["r"], "renew", "make all certificates again", Does::Run("cert renew")),
@@ -26,10 +24,10 @@ pub(crate) const LIST: List = List {
 const CLIENT: FormSpec =
     FormSpec::new("A client certificate", "cert client _", &[("name", Word::Text("of its owner"))]);
 
-async fn read(api: Arc<Api>, _: Request) -> Answer {
-    let file = api.target.file.as_ref().ok_or("they are beside the cluster file: name it with --cluster")?;
+async fn read(reader: Reader, _: Request) -> Answer {
+    let file = reader.target.file.as_ref().ok_or("they are beside the cluster file: name it with --cluster")?;
     let tls = file.tls.as_ref().ok_or("the cluster has no TLS")?;
-    let folder = tls.folder(&api.target.location.cluster_file("certificates")?);
+    let folder = tls.folder(&reader.target.location.cluster_file("certificates")?);
     let state = folder.display().to_string();
     let all = tokio::task::spawn_blocking(move || listed(&folder)).await??;
     Ok(Table { state, ..all.iter().map(Listed::row).collect() })

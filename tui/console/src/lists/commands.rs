@@ -26,10 +26,15 @@ const LINES_MAX: usize = 20_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Output {
     pub(crate) act: u64,
+    /// Its words without payloads and values.
+    pub(crate) title: String,
+    pub(crate) is_change: bool,
     /// As it is typed after `:`.
     pub(crate) line: String,
     /// As it is typed in a shell.
     pub(crate) same_as: Option<String>,
+    /// What its question has shown.
+    pub(crate) preview: Vec<String>,
     pub(crate) at_ms: u64,
     pub(crate) lines: Arc<Vec<String>>,
     pub(crate) dropped: u64,
@@ -60,6 +65,7 @@ fn row(output: &Output) -> Row {
         .field("age", Value::Age(output.at_ms))
         .toned("error", output.ended.clone().and_then(Result::err), Tone::Bad)
         .toned("dropped", (output.dropped > 0).then(|| format!("its first {} lines", output.dropped)), Tone::Warn)
+        .field("preview", output.preview.join("\n"))
         .field("output", (!output.lines.is_empty()).then(|| Value::Lines(Arc::clone(&output.lines))))
         .argument("command", Some(&output.line))
         .argument("copy", output.same_as.as_ref())

@@ -2,10 +2,11 @@
 
 use std::mem::discriminant;
 
+pub(crate) use raftdeck_control::commands::operation::{Arity, Operation};
+use raftdeck_control::text::table::Columns;
 use raftdeck_shared::identity::Role;
 
 use super::{
-    call::Call,
     row::{Row, Table},
     source::{Known, Read},
 };
@@ -13,16 +14,13 @@ use crate::world::filter::{Fields, Takes};
 
 #[derive(Debug)]
 pub(crate) struct List {
-    /// Opens it after `:`.
+    /// Opens it after `:`, and prints it in a shell.
     pub(crate) name: &'static str,
-    /// The title of its frame, if that is not its name.
-    pub(crate) title: Option<&'static str>,
     pub(crate) about: &'static str,
     /// The name of the view that it is part of.
     pub(crate) view: &'static str,
-    /// The fields of a row that are shown, each with its weight. If not all fit, the heaviest is left out first, one of weight 0
-    /// never. The page of a row has all its fields.
-    pub(crate) columns: &'static [(&'static str, u8)],
+    /// The page of a row has all its fields.
+    pub(crate) columns: Columns,
     /// What a filter can name beside the columns, or more strictly.
     pub(crate) fields: Fields,
     /// Its filter is a query for jobs: the nodes evaluate it, and commands take it for all rows that match.
@@ -38,8 +36,8 @@ pub(crate) struct List {
     pub(crate) read_details: Option<Read>,
     /// Counts the rows that match a filter, on all pages.
     pub(crate) count: Option<Read>,
-    /// A field of the row under the cursor that is shown below the list.
-    pub(crate) preview: &'static str,
+    /// The fields that come first in the details of the row under the cursor.
+    pub(crate) details: &'static [&'static str],
     /// Who may read it.
     pub(crate) roles: &'static [Role],
     /// Stands for its rows if there are none.
@@ -62,7 +60,7 @@ impl List {
         view: "admin",
         columns: &[],
         fields: &[],
-        title: None,
+
         has_query: false,
         scope: Scope::Cluster,
         read: None,
@@ -70,7 +68,7 @@ impl List {
         known: None,
         read_details: None,
         count: None,
-        preview: "",
+        details: &[],
         roles: &Role::ALL,
         empty: "none",
         open: None,
@@ -114,12 +112,8 @@ pub(super) const fn on(key: &'static [&'static str], name: &'static str, help: &
 pub(crate) enum Does {
     /// Runs a verb without arguments.
     Run(&'static str),
-    /// Runs a command for each marked row, or for the one under the cursor.
-    Each(&'static str, fn(&Row) -> Option<Call>),
-    /// Runs commands that cover several of those rows at once.
-    Together(&'static str, fn(&[Row]) -> Vec<Call>),
-    /// Runs a command for the row under the cursor alone.
-    One(&'static str, fn(&Row) -> Option<Call>),
+    /// Changes the marked rows, or else the one under the cursor.
+    Apply(Operation),
     Form(&'static FormSpec),
     /// Opens a list with the filter for a row. If it has that filter, removes it.
     Show(&'static str, fn(&Row) -> Option<String>),
@@ -129,6 +123,8 @@ pub(crate) enum Does {
     Node,
     /// Shows the cluster at the time in the argument `at_ms`.
     Moment,
+    /// Asks about the command that is the remedy of a problem.
+    Remedy,
     /// Stops the command of the row.
     Stop,
 }
@@ -136,9 +132,10 @@ pub(crate) enum Does {
 impl Does {
     pub(crate) fn verb(self) -> Option<&'static str> {
         match self {
-            Does::Run(verb) | Does::Each(verb, _) | Does::Together(verb, _) | Does::One(verb, _) => Some(verb),
+            Does::Run(verb) => Some(verb),
+            Does::Apply(operation) => Some(operation.verb()),
             Does::Form(spec) => Some(spec.verb()),
-            Does::Show(..) | Does::Follow | Does::Node | Does::Moment | Does::Stop => None,
+            Does::Show(..) | Does::Follow | Does::Node | Does::Moment | Does::Remedy | Does::Stop => None,
         }
     }
 }
@@ -162,7 +159,7 @@ pub(crate) struct FormSpec {
     pub(crate) words: &'static [(&'static str, Word)],
     /// The options that it offers; all if there is none here.
     pub(crate) options: &'static [&'static str],
-    /// It changes the row under the cursor, whose arguments fill the fields of the same names.
+    /// It changes the one chosen row, whose arguments fill the fields of the same names.
     pub(crate) edits: bool,
 }
 

@@ -3,15 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{
-    call::Call,
-    declaration::{Does, List, on},
+    declaration::{Arity, Does, List, Operation, on},
     row::{Row, Table, Value},
     source::Known,
 };
-use crate::{
-    style::theme::Tone,
-    world::{fact::NEVER, fault},
-};
+use crate::world::{fact::NEVER, fault};
 
 pub(crate) const LIST: List = List {
     name: "faults",
@@ -24,44 +20,29 @@ pub(crate) const LIST: List = List {
         &["e"],
         "heal-one",
         "heal the marked faults, or the one under the cursor",
-        Does::Together("heal", heal),
+        Does::Apply(Operation::new("heal", Arity::Together)),
     )],
     ..List::PLAIN
 };
 
 pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
     let (mut links, mut rows) = (BTreeMap::new(), Vec::<Row>::new());
-    for (node, (status, at)) in
-        world.nodes.iter().filter(|node| node.live()).filter_map(|node| Some((node, node.status.as_ref()?)))
-    {
+    for (status, at) in world.nodes.iter().filter(|node| node.live()).filter_map(|node| node.status.as_ref()) {
         for fault in &status.faults {
-            let id = format!("{}:{}", node.name, fault.id);
-            let what = match fault::cut(fault) {
-                Some(peer) => {
-                    let place = *links.entry((status.id().min(peer), status.id().max(peer))).or_insert(rows.len());
-                    if let Some(other_end) = rows.get_mut(place) {
-                        *other_end = std::mem::take(other_end).argument("other", Some(id));
-                        continue;
-                    }
-                    format!("link {} - {} is cut", node.name, world.name(peer))
+            let listed = fault::Listed::of(status.id(), fault, false, &|id| world.name(id));
+            if let Some(peer) = fault::cut(fault) {
+                let place = *links.entry((status.id().min(peer), status.id().max(peer))).or_insert(rows.len());
+                if let Some(other_end) = rows.get_mut(place) {
+                    other_end.objects.push(listed.object);
+                    continue;
                 }
-                None => fault::name(&node.name, fault, &|peer| world.name(peer)),
-            };
+            }
             let left = match fault.left_ms {
                 NEVER => "when it is healed".into(),
                 left_ms => Value::Span(left_ms.saturating_sub(world.now.run_ms.saturating_sub(at.run_ms))),
             };
-            let row = Row::new(&id)
-                .toned("fault", what, Tone::Bad)
-                .field("heals in", left)
-                .field("effect", fault::effect(fault));
-            rows.push(row.toned("by", &*fault.label, Tone::Dim).argument("id", Some(&id)));
+            rows.push(listed.row().field("heals in", left));
         }
     }
     rows.into_iter().collect()
-}
-
-fn heal(rows: &[Row]) -> Vec<Call> {
-    let ids = rows.iter().flat_map(|row| [row.given("id"), row.given("other")]).flatten();
-    vec![ids.fold(Call::new("heal"), Call::value)]
 }

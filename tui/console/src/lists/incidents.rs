@@ -1,51 +1,45 @@
-//! The effect of each fault, as the clocks of the nodes measured it.
+//! The problems of the past and the present, each with its start and end.
+
+use raftdeck_control::{read::incidents, text::row::Value};
 
 use super::{
     declaration::{Does, List},
-    row::{Row, Table, Value},
+    row::{Row, Table},
     source::Known,
 };
-use crate::{style::theme::Tone, world::outage::Incident};
+use crate::{style::theme::Tone, world::outage::Outage};
 
 pub(crate) const LIST: List = List {
     name: "incidents",
-    about: "the measured effect of each fault",
+    about: "past and present problems, with their start and end",
     view: "faults",
-    columns: &[
-        ("at", 0),
-        ("no leader", 0),
-        ("stalled", 0),
-        ("recovered", 2),
-        ("refused", 3),
-        ("duration", 1),
-        ("what", 0),
-    ],
+    columns: incidents::COLUMNS,
     known: Some(known),
+    details: &["problem", "effects"],
     empty: "no incidents on record",
     open: Some(Does::Moment),
     ..List::PLAIN
 };
 
-const LEGEND: &str = "stalled: longest wait for a commit   refused: your submits   -: not measured";
-
 fn known(Known { world, .. }: &Known<'_>) -> Table {
-    let table: Table = world.incidents().iter().map(row).collect();
-    let legend = (!table.rows.is_empty()).then(|| LEGEND.into());
-    table.noting(Tone::Dim, legend)
+    match world.incidents() {
+        Some(all) => Table::from_iter(all.iter().map(incidents::row))
+            .noting(Tone::Dim, world.outages.newest().next().map(describe)),
+        None => world.outages.newest().map(outage_row).collect(),
+    }
 }
 
-fn row(incident: &Incident) -> Row {
-    let time = |ms: Option<u64>, none: &str| ms.map_or(none.into(), Value::Span);
-    let leaderless = Some(incident.leaderless_ms).filter(|ms| *ms > 0);
-    // Then the effect is not that of these causes alone.
-    let overlaps = if incident.overlaps { "overlaps another: " } else { "" };
-    Row::new(&incident.at_ms)
-        .field("at", Value::Time(incident.at_ms))
-        .toned("no leader", time(leaderless, "none"), if leaderless.is_some() { Tone::Warn } else { Tone::Good })
-        .field("stalled", time(incident.stall_ms, "-"))
-        .field("recovered", time(incident.recovered_ms, "-"))
-        .field("refused", incident.refused)
-        .field("duration", time(incident.over_ms, "ongoing"))
-        .toned("what", format!("{overlaps}{}", incident.name()), Tone::Title)
-        .argument("at_ms", Some(incident.at_ms))
+fn describe(outage: &Outage) -> String {
+    let cost = outage.cost();
+    if cost.is_empty() { outage.name() } else { format!("{}: {cost}", outage.name()) }
+}
+
+/// A lesson or a recording has no journals, but the faults in it are known.
+fn outage_row(outage: &Outage) -> Row {
+    Row::new(&outage.at_ms)
+        .field("since", Value::Time(outage.at_ms))
+        .field("duration", incidents::duration(outage.over_ms))
+        .field("object", "cluster")
+        .field("problem", describe(outage))
+        .argument("at_ms", Some(outage.at_ms))
 }

@@ -1,23 +1,28 @@
 //! The queues that have limits.
 
-use std::sync::Arc;
-
-use raftdeck_control::text::schedules::limits_row;
+use raftdeck_control::read::limits;
 use raftdeck_shared::operations::roles::READERS_OF_JOBS;
 
 use super::{
-    call::Call,
-    declaration::{Does, FormSpec, List, Word, on},
+    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
     row::Table,
-    source::{Answer, Api, CALL_MAX, Request},
+    source::{Answer, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
     name: "limits",
     about: "limits of queues",
     view: "flow",
-    columns: &[("queue", 0), ("running", 0), ("rate", 0), ("running-per-key", 1), ("rate-per-key", 2), ("waiting", 0)],
-    read: Some(|api, request| Box::pin(read(api, request))),
+    columns: &[
+        ("queue", 0),
+        ("running", 0),
+        ("rate", 0),
+        ("running-per-key", 1),
+        ("rate-per-key", 2),
+        ("waiting", 0),
+        ("max-wait", 1),
+    ],
+    read: Some(|reader, request| Box::pin(read(reader, request))),
     roles: READERS_OF_JOBS,
     empty: "none (A sets one)",
     actions: &[
@@ -27,7 +32,7 @@ pub(crate) const LIST: List = List {
             &["D"],
             "remove-limit",
             "remove the limits of the queue",
-            Does::Each("limit", |row| Some(Call::new("limit").option("--none").value(row.given("queue")?))),
+            Does::Apply(Operation::new("limit", Arity::Each).with_flag("--none")),
         ),
     ],
     ..List::PLAIN
@@ -35,7 +40,9 @@ pub(crate) const LIST: List = List {
 
 const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", Word::Name)]);
 
-async fn read(api: Arc<Api>, _: Request) -> Answer {
-    let reply = api.client.limits(CALL_MAX).await?;
-    Ok(reply.queues.iter().map(limits_row).collect::<Table>().at_entry(reply.applied))
+async fn read(reader: Reader, _: Request) -> Answer {
+    let read = limits::read(&reader).await?;
+    Ok(Table::from_iter(read.found.queues.iter().map(limits::limits_row))
+        .at_entry(read.found.applied)
+        .without(&read.missing))
 }

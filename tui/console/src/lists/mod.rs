@@ -3,7 +3,6 @@
 //! Cursor, filter, sort, marks, pages, refresh, copy, mouse, help and permissions are the same for all of them, and are in the layers
 //! above. A new list is a file, its `mod` line, and its place in [`ALL`].
 
-pub(crate) mod call;
 pub(crate) mod declaration;
 pub(crate) mod row;
 pub(crate) mod source;
@@ -26,9 +25,9 @@ pub(crate) mod nodes;
 pub(crate) mod problems;
 pub(crate) mod queues;
 pub(crate) mod schedules;
+pub(crate) mod throttled;
 pub(crate) mod tokens;
 pub(crate) mod users;
-pub(crate) mod waits;
 pub(crate) mod watches;
 pub(crate) mod workers;
 
@@ -42,7 +41,7 @@ pub(crate) static ALL: &[&List] = &[
     &incidents::LIST,
     &schedules::LIST,
     &limits::LIST,
-    &waits::LIST,
+    &throttled::LIST,
     &workers::LIST,
     &locks::LIST,
     &keys::LIST,

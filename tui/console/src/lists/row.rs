@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raftdeck_control::read::Missing;
 pub(crate) use raftdeck_control::text::row::{Row, Value, lines};
 use raftdeck_shared::wire::{ListReply, QueueStatus};
 
@@ -16,6 +17,8 @@ pub struct Table {
     pub(crate) rows: Vec<Row>,
     /// Where the next page begins, if there is one.
     pub(crate) next: Option<String>,
+    /// There are rows that no page has, so not all can be marked.
+    pub(crate) is_partial: bool,
     /// For the right end of the title.
     pub(crate) state: String,
     /// Lines above the rows.
@@ -38,6 +41,15 @@ impl Table {
     /// A reply of several groups has no index.
     pub(super) fn at_entry(self, applied: u64) -> Table {
         Table { state: if applied == 0 { String::new() } else { format!("as of entry {applied}") }, ..self }
+    }
+
+    /// Notes which rows are left out, if any are.
+    pub(super) fn lacking(self, tone: Tone, note: Option<String>) -> Table {
+        Table { is_partial: self.is_partial || note.is_some(), ..self }.noting(tone, note)
+    }
+
+    pub(super) fn without(self, missing: &[Missing]) -> Table {
+        missing.iter().fold(self, |table, missing| table.lacking(Tone::Bad, Some(missing.to_string())))
     }
 
     pub(super) fn noting(mut self, tone: Tone, note: Option<String>) -> Table {

@@ -1,18 +1,18 @@
 //! The schedules with their next times. The page of one has its past times.
 
-use std::sync::Arc;
-
-use raftdeck_control::text::{schedules::schedule_row, values::date_time};
+use raftdeck_control::{
+    read::schedules::{self, schedule_row},
+    text::values::date_time,
+};
 use raftdeck_shared::{
     operations::roles::READERS_OF_JOBS,
     wire::{ScheduleFire, ScheduleStatus},
 };
 
 use super::{
-    call::Call,
-    declaration::{Does, FormSpec, List, Word, on},
-    row::{Row, Table},
-    source::{Answer, Api, CALL_MAX, Request},
+    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
+    row::Table,
+    source::{Answer, CALL_MAX, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
@@ -30,18 +30,23 @@ pub(crate) const LIST: List = List {
         ("last job", 2),
         ("state", 0),
     ],
-    read: Some(|api, request| Box::pin(read(api, request))),
-    read_details: Some(|api, request| Box::pin(read_details(api, request))),
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     roles: READERS_OF_JOBS,
     empty: "none (A adds one)",
     actions: &[
-        on(&["P"], "pause-schedule", "pause the schedule, or resume it", Does::Each("schedule pause", toggle_pause)),
+        on(
+            &["P"],
+            "pause-schedule",
+            "pause the schedule, or resume it",
+            Does::Apply(Operation::new("schedule pause", Arity::Each).undone_by("schedule resume")),
+        ),
         on(&["A"], "add-schedule", "add a schedule", Does::Form(&ADD)),
         on(
             &["D"],
             "remove-schedule",
             "remove the schedule and its history",
-            Does::Each("schedule remove", |row| Some(Call::new("schedule remove").value(row.given("schedule")?))),
+            Does::Apply(Operation::new("schedule remove", Arity::Each)),
         ),
     ],
     ..List::PLAIN
@@ -56,12 +61,14 @@ const ADD: FormSpec = FormSpec {
     )
 };
 
-async fn read(api: Arc<Api>, _: Request) -> Answer {
-    let reply = api.client.schedules("", CALL_MAX).await?;
-    Ok(reply.schedules.iter().map(schedule_row).collect::<Table>().at_entry(reply.applied))
+async fn read(reader: Reader, _: Request) -> Answer {
+    let read = schedules::read(&reader).await?;
+    Ok(Table::from_iter(read.found.schedules.iter().map(schedule_row))
+        .at_entry(read.found.applied)
+        .without(&read.missing))
 }
 
-async fn read_details(api: Arc<Api>, request: Request) -> Answer {
+async fn read_details(reader: Reader, request: Request) -> Answer {
     let time = |fire: &ScheduleFire| {
         let job = fire.job.map_or_else(|| format!("no job: {}", fire.skipped), |job| format!("job {job}"));
         format!("{} UTC  {job}", date_time(fire.scheduled_at_ms))
@@ -69,10 +76,5 @@ async fn read_details(api: Arc<Api>, request: Request) -> Answer {
     let with_history = |status: &ScheduleStatus| {
         schedule_row(status).field("history", Vec::from_iter(status.history.iter().rev().map(time)).join("\n"))
     };
-    Ok(api.client.schedules(&request.query.from, CALL_MAX).await?.schedules.iter().map(with_history).collect())
-}
-
-fn toggle_pause(row: &Row) -> Option<Call> {
-    let verb = if row.given("paused").is_some() { "schedule resume" } else { "schedule pause" };
-    Some(Call::new(verb).value(row.given("schedule")?))
+    Ok(reader.client.schedules(&request.query.from, CALL_MAX).await?.schedules.iter().map(with_history).collect())
 }

@@ -1,21 +1,18 @@
 //! The users of a cluster with TLS.
 
-use std::sync::Arc;
-
-use raftdeck_control::text::users::user_row;
+use raftdeck_control::read::users::{self, user_row};
 use raftdeck_shared::operations::roles::ADMINS;
 
 use super::{
-    call::Call,
-    declaration::{Does, FormSpec, List, Word, on},
-    source::{Answer, Api, CALL_MAX, Request},
+    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
+    source::{Answer, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
     name: "users",
     about: "users with their roles",
     columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0), ("keys", 2)],
-    read: Some(|api, request| Box::pin(read(api, request))),
+    read: Some(|reader, request| Box::pin(read(reader, request))),
     roles: ADMINS,
     empty: "none (A adds one)",
     actions: &[
@@ -32,17 +29,12 @@ pub(crate) const LIST: List = List {
             "create a token for the user",
             Does::Form(&FormSpec { edits: true, ..super::tokens::CREATE }),
         ),
-        on(
-            &["P"],
-            "disable-user",
-            "lock the user out",
-            Does::Each("user disable", |row| Some(Call::new("user disable").value(row.given("user")?))),
-        ),
+        on(&["P"], "disable-user", "lock the user out", Does::Apply(Operation::new("user disable", Arity::Each))),
         on(
             &["D"],
             "remove-user",
             "remove the user and its tokens",
-            Does::Each("user remove", |row| Some(Call::new("user remove").value(row.given("user")?))),
+            Does::Apply(Operation::new("user remove", Arity::Each)),
         ),
     ],
     ..List::PLAIN
@@ -50,6 +42,6 @@ pub(crate) const LIST: List = List {
 
 const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", Word::Text("its name"))]);
 
-async fn read(api: Arc<Api>, _: Request) -> Answer {
-    Ok(api.client.users(CALL_MAX).await?.users.iter().map(user_row).collect())
+async fn read(reader: Reader, _: Request) -> Answer {
+    Ok(users::read(&reader).await?.iter().map(user_row).collect())
 }

@@ -1,15 +1,12 @@
 //! The workers that have registered.
 
-use std::sync::Arc;
-
-use raftdeck_control::text::{now_ms, schedules::worker_row};
+use raftdeck_control::{read::workers, text::now_ms};
 use raftdeck_shared::operations::roles::READERS_OF_JOBS;
 
 use super::{
-    call::Call,
-    declaration::{Does, List, on},
-    row::Row,
-    source::{Answer, Api, CALL_MAX, Request},
+    declaration::{Arity, Does, List, Operation, on},
+    row::Table,
+    source::{Answer, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
@@ -17,11 +14,16 @@ pub(crate) const LIST: List = List {
     about: "workers with their handlers and labels",
     view: "flow",
     columns: &[("worker", 0), ("state", 0), ("running", 0), ("seen", 2), ("labels", 3), ("handlers", 1)],
-    read: Some(|api, request| Box::pin(read(api, request))),
+    read: Some(|reader, request| Box::pin(read(reader, request))),
     roles: READERS_OF_JOBS,
     empty: "none registered; the nodes run jobs themselves",
     actions: &[
-        on(&["P"], "quiet", "give the worker no new jobs, or jobs again", Does::Each("quiet", toggle_quiet)),
+        on(
+            &["P"],
+            "quiet",
+            "give the worker no new jobs, or jobs again",
+            Does::Apply(Operation::new("quiet", Arity::Each).undone_with("--off")),
+        ),
         on(
             &["m"],
             "jobs-of-worker",
@@ -32,11 +34,8 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
-async fn read(api: Arc<Api>, _: Request) -> Answer {
-    Ok(api.client.workers(CALL_MAX).await?.workers.iter().map(|worker| worker_row(worker, now_ms())).collect())
-}
-
-fn toggle_quiet(row: &Row) -> Option<Call> {
-    let call = Call::new("quiet").value(row.given("worker")?);
-    Some(if row.given("quiet").is_some() { call.option("--off") } else { call })
+async fn read(reader: Reader, _: Request) -> Answer {
+    let read = workers::read(&reader).await?;
+    Ok(Table::from_iter(read.found.workers.iter().map(|worker| workers::worker_row(worker, now_ms())))
+        .without(&read.missing))
 }

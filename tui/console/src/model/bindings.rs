@@ -15,18 +15,18 @@ use super::{
 use crate::{
     lists::{
         self,
-        declaration::{Does, FormSpec, List},
+        declaration::{Does, FormSpec, List, Operation},
+        nodes,
     },
     world::hidden::Hidden,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Action {
-    /// The command of this name on the node under the cursor.
-    OnNode(&'static str),
+    /// Changes the marked nodes of the cluster view, or else the one under its cursor.
+    OnNodes(Operation),
     /// An action of the list that has the keys.
     OnRows(Does),
-    Cut,
     Heal,
     Form(&'static FormSpec),
     ShowTab,
@@ -50,6 +50,10 @@ pub(crate) enum Action {
     Open,
     Details,
     Zoom,
+    Stage,
+    Matrix,
+    NextMessage,
+    SlowReplay,
     /// Show the next time range in the graphs.
     Range,
     Filter,
@@ -88,10 +92,10 @@ impl Action {
 
     fn verb_name(self) -> Option<&'static str> {
         Some(match self {
-            Action::OnNode(verb) => verb,
+            Action::OnNodes(operation) => operation.verb(),
             Action::OnRows(does) => does.verb()?,
             Action::Form(spec) => spec.verb(),
-            Action::Cut => "cut",
+
             Action::Heal => "heal",
             _ => return None,
         })
@@ -209,9 +213,12 @@ impl When {
 pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
     let actions = lists::ALL.iter().flat_map(|list| {
         list.actions.iter().map(|action| {
-            // `H` is in the same footer, and heals all faults.
-            let word =
-                if action.name == "heal-one" { "heal this" } else { action.name.split('-').next().unwrap_or_default() };
+            let word = match action.name {
+                // `H` is in the same footer, and heals all faults.
+                "heal-one" => "heal this",
+                "hold" => "suspend",
+                name => name.split('-').next().unwrap_or_default(),
+            };
             row(When::List(list), action.name, action.key, Action::OnRows(action.does), action.help).footer(word)
         })
     });
@@ -231,32 +238,40 @@ const LOG: When = When::In(View::Log);
 
 /// In the order of the footer and the help. The first row that fits a key is used.
 const TABLE: &[Binding] = &[
-    row(NODE, "kill", &["K"], Action::OnNode("kill"), "kill the node under the cursor").footer("kill"),
-    row(NODE, "cut", &["x"], Action::Cut, "cut the marked nodes, or the one under the cursor, from the others")
-        .footer("cut"),
+    row(NODE, "kill", &["K"], Action::OnNodes(nodes::KILL), "kill the marked nodes, or the one under the cursor")
+        .footer("kill"),
+    row(
+        NODE,
+        "cut",
+        &["x"],
+        Action::OnNodes(nodes::CUT),
+        "cut the marked nodes, or the one under the cursor, from the others",
+    )
+    .footer("cut"),
     row(ANY, "heal", &["H"], Action::Heal, "heal all faults on all nodes").footer("heal"),
-    row(NODE, "restart", &["r"], Action::OnNode("restart"), "restart the node under the cursor").footer("restart"),
+    row(
+        NODE,
+        "restart",
+        &["r"],
+        Action::OnNodes(nodes::RESTART),
+        "restart the marked nodes, or the one under the cursor",
+    )
+    .footer("restart"),
     row(ANY, "submit", &["s"], Action::Form(&form::SUBMIT), "submit a job").footer("submit"),
     row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
     row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
     row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
     row(NODE, "freeze", &["P"], Action::Form(&form::FREEZE), "freeze a node"),
     row(NODE, "clock", &["C"], Action::Form(&form::CLOCK), "skew a node's clock"),
-    row(NODE, "transfer", &["T"], Action::OnNode("transfer"), "make the node under the cursor the leader"),
+    row(NODE, "transfer", &["T"], Action::OnNodes(nodes::TRANSFER), "make the node under the cursor the leader"),
     row(CLUSTER, "add", &["A"], Action::Form(&form::ADD), "add a node"),
-    row(NODE, "remove", &[], Action::OnNode("remove"), "remove the node under the cursor (no key: by name only)"),
+    row(NODE, "remove", &[], Action::OnNodes(nodes::REMOVE), "remove the node under the cursor (no key: by name only)"),
     row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
     row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
-    row(ANY, "mark", &["space"], Action::Mark, "mark a row for the next command, or a node to cut off").footer("mark"),
+    row(ANY, "mark", &["space"], Action::Mark, "mark a row or a node for the next command").footer("mark"),
     row(ANY, "open", &["enter"], Action::Open, "open what is under the cursor: a row, a node, the cause of a message")
         .footer("open"),
-    row(
-        LISTS,
-        "mark-all",
-        &["a"],
-        Action::MarkAll,
-        "mark all rows that match the filter; of jobs, also on other pages",
-    ),
+    row(LISTS, "mark-all", &["a"], Action::MarkAll, "mark all rows that match the filter, on every page"),
     row(LISTS, "details", &["i"], Action::Details, "all fields of the row under the cursor"),
     row(ANY, "back", &["esc"], Action::Back, "go back: close, unmark, clear the filter; then the view before")
         .footer("back"),
@@ -300,7 +315,7 @@ const TABLE: &[Binding] = &[
     row(LISTS, "pane", &["tab"], Action::NextPane, "next list of this view").footer("list"),
     row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
     row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
-    row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "nodes, logs side by side, links, events, timeline"),
+    row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "nodes, logs side by side, the picture, events, timeline"),
     row(ANY, "messages", &["2"], Action::Go(View::Messages), "messages between nodes, in causal order"),
     row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
@@ -334,6 +349,18 @@ const TABLE: &[Binding] = &[
     row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
     row(ANY, "pause", &["p"], Action::Pause, "pause and play; the cluster keeps running, a simulation stops")
         .footer("pause"),
+    row(ANY, "slow-replay", &["E"], Action::SlowReplay, "replay the last election or fault slowly, in the picture"),
+    row(
+        NODE,
+        "timeout",
+        &["c"],
+        Action::OnNodes(nodes::TIMEOUT),
+        "let the election timeout of a node expire, so that it campaigns",
+    )
+    .footer("timeout"),
+    row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the dashboard and the large picture").footer("layout"),
+    row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),
+    row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture"),
     row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),
     row(ANY, "step-back", &[","], Action::Step(Direction::Back), "100 ms back"),
     row(ANY, "step-on", &["."], Action::Step(Direction::Forward), "100 ms forward"),

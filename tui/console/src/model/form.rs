@@ -11,7 +11,7 @@ use super::text_field::Field;
 use crate::lists::declaration::{FormSpec, Word};
 
 pub(crate) const SUBMIT: FormSpec = FormSpec {
-    options: &["queue", "delay", "priority", "max-attempts"],
+    options: &["queue", "delay", "priority", "max-attempts", "node"],
     ..FormSpec::new("Submit a job", "submit _ _", &[("handler", Word::Name), ("payload", Word::Payload)])
 };
 pub(crate) const CUT: FormSpec = FormSpec::new(
@@ -143,7 +143,7 @@ impl Form {
         let words = spec.words.iter().map(|(label, word)| Entry::word(label, *word, nodes, marked));
         let parser = parser(verbs, spec);
         let is_offered = |long: &str| match spec.options {
-            [] => !matches!(long, "json" | "help") && !spec.line.contains(&format!("--{long}")),
+            [] => !matches!(long, "json" | "help" | "dry-run" | "yes") && !spec.line.contains(&format!("--{long}")),
             options => options.contains(&long),
         };
         let options = parser.get_arguments().filter(|option| option.get_long().is_some_and(is_offered));

@@ -113,7 +113,7 @@ impl Default for Keymap {
 
 impl Keymap {
     pub(crate) fn named(&self, name: &str) -> Option<&Row> {
-        self.rows.iter().find(|row| row.binding.name == name)
+        self.rows.iter().find(|row| row.binding.name == present_name(name))
     }
 
     /// Returns the first key of an action; empty if it has none.
@@ -155,8 +155,7 @@ impl Keymap {
 
     /// Gives keys to all rows of a name. A row that `yields` loses those of them that it has.
     pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
-        // Its name in earlier releases.
-        let name = if name == "pause-node" { "freeze" } else { name };
+        let name = present_name(name);
         let mut places =
             Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
         // A list that repeats an action of the cluster view gets only those of its keys that are free there.
@@ -210,6 +209,15 @@ impl Keymap {
             format!("| {keys} | {name} | {help} | {place} |\n")
         });
         format!("| key | name | does | where |\n|---|---|---|---|\n{}", rows.collect::<String>())
+    }
+}
+
+/// Config files may have the name that an action had in an earlier release.
+fn present_name(name: &str) -> &str {
+    match name {
+        "pause-node" => "freeze",
+        "waits" => "throttled",
+        name => name,
     }
 }
 
@@ -267,7 +275,7 @@ mod tests {
         let map = Keymap::default();
         let found = |key: &KeyEvent| map.find(key, NODES).map(|row| row.binding.action);
         assert_eq!(found(&press('G', KeyModifiers::SHIFT)), Some(Action::Newest));
-        assert_eq!(found(&press('K', KeyModifiers::SHIFT)), Some(Action::OnNode("kill")));
+        assert_eq!(found(&press('K', KeyModifiers::SHIFT)), Some(Action::OnNodes(crate::lists::nodes::KILL)));
         assert_eq!(found(&press('k', KeyModifiers::CONTROL)), None);
         assert_eq!(found(&press('k', KeyModifiers::ALT)), None);
     }
@@ -277,7 +285,10 @@ mod tests {
         let mut map = Keymap::default();
         map.set("kill", &[Key::parse("f9").unwrap()], |_| false).unwrap();
         let f9 = KeyEvent::new(KeyCode::F(9), KeyModifiers::NONE);
-        assert_eq!(map.find(&f9, NODES).map(|row| row.binding.action), Some(Action::OnNode("kill")));
+        assert_eq!(
+            map.find(&f9, NODES).map(|row| row.binding.action),
+            Some(Action::OnNodes(crate::lists::nodes::KILL))
+        );
         assert!(map.find(&press('K', KeyModifiers::NONE), NODES).is_none());
         let clash = map.set("heal", &[Key::parse("q").unwrap()], |_| false).unwrap_err();
         assert_eq!(clash, "q is already the key of quit; give quit another key first");

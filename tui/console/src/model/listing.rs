@@ -28,6 +28,8 @@ pub enum Part {
     Rows,
     Count,
     Details,
+    /// One page after the other, to mark their rows.
+    Marks,
 }
 
 /// One part of one list: the last question and the last answer.
@@ -55,6 +57,8 @@ pub(crate) struct Listing {
     pub(crate) marks: BTreeMap<String, Row>,
     /// All rows that match the filter are marked, also those of other pages.
     pub(crate) is_all_marked: bool,
+    /// While all pages are being marked, where the next one begins.
+    pub(crate) marking: Option<String>,
     /// The column to sort by; without one, the order is that of the source.
     pub(crate) sort: Option<usize>,
     pub(crate) is_reversed: bool,
@@ -69,6 +73,7 @@ static UNTOUCHED: Listing = Listing {
     place: 0,
     marks: BTreeMap::new(),
     is_all_marked: false,
+    marking: None,
     sort: None,
     is_reversed: false,
     pages: Vec::new(),
@@ -146,7 +151,12 @@ impl Model {
         let from = match part {
             Part::Rows => self.listing(list).pages.last().cloned(),
             Part::Count => None,
-            Part::Details => self.browse.page.as_ref().map(|page| page.id.clone()),
+            Part::Marks => self.listing(list).marking.clone(),
+            Part::Details if self.view == View::Page => self.browse.page.as_ref().map(|page| page.id.clone()),
+            Part::Details => {
+                let listed = self.listed(list);
+                listed.get(listed.cursor).map(|row| row.id.clone())
+            }
         };
         Query { filter, from: from.unwrap_or_default(), group, node: node.unwrap_or_default() }
     }

@@ -10,6 +10,7 @@ pub(crate) mod lesson;
 pub(crate) mod listing;
 pub(crate) mod messages;
 pub mod msg;
+mod picture;
 pub(crate) mod range;
 pub(crate) mod text_field;
 pub(crate) mod view;
@@ -24,7 +25,10 @@ use raftdeck_control::{
     commands::{Command, Verb},
     verbs::Verbs,
 };
-use raftdeck_shared::ids::{GroupId, Index};
+use raftdeck_shared::{
+    ids::{GroupId, Index},
+    wire::SentMessage,
+};
 use raftdeck_types::Role;
 use ratatui::layout::Rect;
 
@@ -55,11 +59,15 @@ use crate::{
         hidden::Hidden,
         order::Order,
         placement::Placement,
+        traffic::Flight,
     },
 };
 
 /// Time between two frames while time is played.
 pub(crate) const FRAME: Duration = Duration::from_millis(33);
+
+/// Time between two frames while messages travel in the live picture.
+pub(crate) const PICTURE_FRAME: Duration = Duration::from_millis(45);
 
 /// Shortest time between two frames that are drawn because of messages from nodes.
 pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
@@ -101,6 +109,8 @@ pub(crate) struct Confirm {
     pub(crate) button: Button,
     /// The phrase that is asked for when the quorum, or all data of a kind, would be lost.
     pub(crate) typed: Field,
+    /// The first line that is shown, if not all fit.
+    pub(crate) top: usize,
 }
 
 /// The list of `:` and `?`.
@@ -123,6 +133,8 @@ pub(crate) enum Dialog {
     Filter(Field),
     Confirm(Box<Confirm>),
     Form(Form),
+    /// The console ends when these commands have.
+    Leaving(BTreeSet<u64>),
 }
 
 /// The operator's place in each list.
@@ -167,6 +179,7 @@ pub(crate) struct Pending {
     /// Its title and its error must stay out of recordings.
     pub(crate) is_private: bool,
     pub(crate) verb: Option<&'static Verb>,
+    pub(crate) begun_run_ms: u64,
     /// It is opened again if the command is refused.
     pub(crate) form: Option<Form>,
 }
@@ -179,6 +192,7 @@ pub(crate) enum Hit {
     Button(Button),
     Pane(Pane),
     Node(Slot),
+    Message(SentMessage),
     Group(GroupId),
     Row(&'static List, String),
     Column(&'static List, usize),
@@ -189,6 +203,8 @@ pub(crate) enum Hit {
 pub(crate) struct Drawn {
     /// The later of two is on top.
     pub(crate) hits: Vec<(Rect, Hit)>,
+    /// The messages in the picture.
+    pub(crate) flights: Vec<Flight>,
     /// The last line of a page that can be the first on the screen.
     pub(crate) top_max: Option<usize>,
 }
@@ -228,6 +244,13 @@ pub(crate) struct Model {
     pub(crate) focus: Pane,
     /// The focused pane fills the screen.
     pub(crate) zoom: bool,
+    /// The operator has switched from the dashboard to the stage or, where that is the default, the other way.
+    pub(crate) is_layout_switched: bool,
+    /// A slow replay has the stage, until the present is shown again.
+    pub(crate) is_replay_shown: bool,
+    /// The matrix of links takes the place of the picture.
+    pub(crate) shows_matrix: bool,
+    pub(crate) opened_message: Option<SentMessage>,
     /// The node under the cursor.
     pub(crate) cursor: usize,
     /// The cursor no longer goes to the first leader, because there was one, or because a key was pressed.
@@ -302,9 +325,10 @@ impl Model {
     /// Takes a fact with a time of its own.
     pub(crate) fn add_record(&mut self, record: Record) {
         self.live.apply(record.at, &record.fact);
-        let position = self.history.push(record, &self.live);
+        self.history.shown_ms = self.playback.as_ref().map(Playback::shown_ms);
+        let moment = self.history.push(record, &self.live);
         if let Some(playback) = &mut self.playback {
-            playback.add_record(&self.history, position);
+            playback.add_record(&self.history, moment);
         }
     }
 
@@ -339,7 +363,7 @@ impl Model {
         if own.iter().any(|role| roles.contains(role)) {
             return Ok(());
         }
-        let role = raftdeck_control::text::users::role_list(own);
+        let role = raftdeck_control::read::users::role_list(own);
         let roles = Vec::from_iter(roles.iter().map(|role| role.as_str())).join(" or ");
         Err(format!("{what} needs the role {roles}, and {user} is {role}"))
     }
@@ -366,6 +390,8 @@ impl Model {
         let live = self.playback.is_none();
         if self.playing() {
             Some(FRAME)
+        } else if live && self.is_picture_moving() {
+            Some(PICTURE_FRAME)
         } else if self.toast.is_some() || self.needs_data() || (live && self.live.changes_quickly()) {
             Some(AGES)
         } else {
@@ -409,6 +435,7 @@ impl Model {
     pub(crate) fn unmark(&mut self) -> bool {
         let mut any = !std::mem::take(&mut self.marked).is_empty();
         for listing in self.browse.listings.values_mut() {
+            any |= listing.marking.take().is_some();
             any |= std::mem::take(&mut listing.is_all_marked) | !std::mem::take(&mut listing.marks).is_empty();
         }
         any

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
-use raftdeck_control::commands::Command;
+use raftdeck_control::{commands::Command, submission::Step};
 use raftdeck_shared::{ids::NodeId, wire::JournalPage};
 
 use super::{
@@ -50,6 +50,8 @@ pub enum Body {
     Output(ActId, Vec<u8>),
     /// A command says how far it is.
     Progress(ActId, String),
+    /// A submit has asked a node, or has got an answer.
+    Submit(ActId, Step),
     /// The commands of a question are bound to what the cluster has now.
     Bound(ActId, Result<Vec<Command>, String>),
     /// A command has ended, with its last lines.

@@ -43,7 +43,7 @@ fn a_kill_that_loses_the_quorum_requires_a_typed_phrase() {
     let mut console = split();
     console.keys("K");
     let Some(Dialog::Confirm(confirm)) = console.model.dialog.clone() else { panic!("no dialog") };
-    let preview = commands::preview(&console.model, &confirm.command);
+    let preview = commands::preview(&console.model, &confirm.command).unwrap().unwrap();
     assert_eq!(preview.now, "n1 n2 n3 connected: 3 of 5 voters, quorum; n4 cut off; n5 down");
     assert_eq!(preview.after, "n2 n3 connected: 2 of 5 voters, NO QUORUM; n4 cut off; n1 n5 down");
     assert_eq!(preview.note, "No job is accepted until you restart enough of n1 n5.");
@@ -147,6 +147,9 @@ fn control_c_quits_in_every_state() {
         console.model.keys.set("suspend", &[], |_| false).unwrap();
         let control_z = KeyEvent::new(KeyCode::Char('z'), KeyModifiers::CONTROL);
         assert_eq!(console.tell(Body::Key(control_z)), [Effect::Suspend], "the config file cannot disable it");
+        if console.model.dialog.is_some() {
+            assert_eq!(console.tell(Body::Key(control_c)), [], "it closes the dialog of {keys:?}");
+        }
         assert_eq!(console.tell(Body::Key(control_c)), [Effect::Quit], "after {keys:?}");
     }
 }
@@ -391,12 +394,10 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     let mut of_mail = jobs();
     of_mail.jobs.retain(|job| job.queue == "mail");
     console.list_jobs(of_mail);
-    console.keys("  c");
-    console.press(KeyCode::Tab);
-    let effects = console.press(KeyCode::Enter);
-    assert_eq!(effects, [run(1, "cancel 309 312")]);
+    assert_eq!(console.confirmed("  c"), [run(2, "cancel 309 312")]);
     console.keys("k");
-    assert_eq!(asks(&console.press(KeyCode::Enter), Part::Details)[0].1.query.from, "309");
+    console.press(KeyCode::Enter);
+    assert_eq!(console.model.query(&crate::lists::jobs::LIST, Part::Details).from, "309");
     assert_eq!(console.model.view, View::Page);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Jobs);
@@ -427,7 +428,11 @@ fn enter_on_a_message_selects_its_cause() {
 fn enter_on_an_incident_goes_to_its_time() {
     let mut console = TestConsole::healthy();
     console.run_ms = 2_000;
-    console.lose(5);
+    console.tell(Body::Tick);
+    console.model.add_fact(crate::world::fact::Fact::Did {
+        text: "YOU remove n5".into(),
+        action: raftdeck_control::commands::ActionKind::Change,
+    });
     console.run_ms = 9_000;
     console.tell(Body::Tick);
     console.status(status(2));
@@ -499,6 +504,7 @@ fn the_palette_refuses_an_unknown_command() {
     for (typed, effect) in
         [("exit", Effect::Quit), ("quit", Effect::Quit), ("REPAINT", Effect::Repaint), ("du", Effect::Dump)]
     {
+        let mut console = TestConsole::healthy();
         console.keys(":");
         console.keys(typed);
         assert_eq!(console.press(KeyCode::Enter), [effect], "{typed}");
@@ -631,7 +637,7 @@ fn terms_with_two_digits_are_shown_in_full() {
     console.tell(Body::Tick);
     let screen = text(&console.model, 120, 40);
     assert!(screen.contains("[10]") && screen.contains("[11]") && !screen.contains("[1]"), "{screen}");
-    let terms = screen.lines().find(|line| line.contains("│ term ")).unwrap_or_default();
+    let terms = screen.lines().find(|line| line.starts_with(" term ")).unwrap_or_default();
     assert!(terms.contains("11"), "{terms}");
 }
 

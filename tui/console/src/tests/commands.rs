@@ -19,7 +19,7 @@ fn asked(console: &TestConsole) -> (String, Preview) {
     let Some(Dialog::Confirm(confirm)) = &console.model.dialog else {
         panic!("no confirmation dialog: {:?}", toast(console))
     };
-    (confirm.command.line(&console.model.flags), commands::preview(&console.model, &confirm.command))
+    (confirm.command.line(&console.model.flags), commands::preview(&console.model, &confirm.command).unwrap().unwrap())
 }
 
 /// Confirms a dialog that does not require a typed phrase.
@@ -179,7 +179,6 @@ fn the_shown_command_line_is_the_command_that_runs() {
         "remove n5",
         "add n6 --peer 127.0.0.1:1 --api 127.0.0.1:2",
         "snapshot n2",
-        "retry 307 309",
         "pause mail",
         "resume mail",
     ] {
@@ -306,7 +305,7 @@ fn healing_a_listed_cut_heals_both_of_its_ends() {
     console.press(KeyCode::Down);
     assert_eq!(console.keys("e"), [run(1, "heal n2:2 n4:12")], "the link n2 - n4");
     assert_eq!(console.model.same_as, "raftdeck heal n2:2 n4:12");
-    console.keys("Gj");
+    console.press(KeyCode::Tab);
     assert_eq!(console.keys("e"), []);
     assert_eq!(toast(&console), "Press 7 for faults: heal-one works there");
     assert_eq!(console.model.view, View::Faults);
@@ -315,7 +314,7 @@ fn healing_a_listed_cut_heals_both_of_its_ends() {
 #[test]
 fn no_command_runs_in_read_only_mode_or_during_playback() {
     let forms = [&form::CUT, &form::LINK, &form::DISK, &form::FREEZE, &form::CLOCK, &form::ADD].map(Action::Form);
-    let others = [Action::OnNode("transfer"), Action::OnNode("remove")];
+    let others = [Action::OnNodes(crate::lists::nodes::TRANSFER), Action::OnNodes(crate::lists::nodes::REMOVE)];
     let of_lists = lists::ALL.iter().flat_map(|list| list.actions).map(|action| Action::OnRows(action.does));
     let actions: Vec<Action> =
         forms.into_iter().chain(others).chain(of_lists.filter(|action| action.changes_cluster(&VERBS))).collect();
@@ -431,23 +430,14 @@ fn marked_jobs_are_retried_after_a_confirmation() {
     assert_eq!(console.keys("r"), []);
     assert_eq!(toast(&console), "no row of jobs under the cursor");
     console.list_jobs(jobs());
-    console.keys("r");
-    let (line, preview) = asked(&console);
-    assert_eq!((preview.question.as_str(), preview.now.as_str()), ("Retry job 312 now?", "1 completed"));
-    assert_eq!((line.as_str(), preview.loses_quorum), ("raftdeck retry 312", false));
-    console.press(KeyCode::Esc);
-    // 309 is retryable, 308 is discarded.
-    console.keys("jjj  r");
-    let (_, preview) = asked(&console);
-    assert_eq!((preview.question.as_str(), preview.now.as_str()), ("Retry 2 jobs now?", "1 discarded, 1 retryable"));
-    assert_eq!(confirm(&mut console), [run(1, "retry 308 309")]);
+    assert_eq!(console.confirmed("r"), [run(2, "retry 312")]);
+    assert_eq!(console.confirmed("jjj  r"), [run(4, "retry 308 309")]);
     assert!(console.model.listing(&lists::jobs::LIST).marks.is_empty());
     assert_eq!(console.model.same_as, "raftdeck retry 308 309");
     assert_eq!(console.model.live.outages.newest().count(), 0, "the command is no fault");
     // `c` cancels the open job.
     console.press(KeyCode::Enter);
-    console.keys("c");
-    assert_eq!(asked(&console).0, format!("raftdeck cancel {}", console.cursor()));
+    assert_eq!(console.confirmed("c"), [run(6, &format!("cancel {}", console.cursor()))]);
 }
 
 /// The command has the filter instead of the ids, of which the console knows only a page.
@@ -491,8 +481,7 @@ fn a_command_acts_on_the_job_under_the_displayed_cursor() {
     console.keys("4jjj");
     page.jobs.truncate(1);
     console.list_jobs(page.clone());
-    console.keys("r");
-    assert_eq!(asked(&console).1.question, "Retry job 312 now?");
+    assert_eq!(console.confirmed("r"), [run(2, "retry 312")]);
 }
 
 #[test]
@@ -514,7 +503,10 @@ fn the_queue_under_the_cursor_is_paused_and_resumed_after_a_confirmation() {
         assert!(line.contains("paused"), "{line}");
         assert!(!screen.lines().any(|line| line.contains("default") && line.contains("paused")));
     }
-    console.keys("P");
+    console.keys("aP");
+    assert!(!console.draw(80, 40).contains("Resume"), "a paused queue among others stays paused");
+    console.press(KeyCode::Esc);
+    console.keys("aP");
     let (_, preview) = asked(&console);
     assert_eq!(preview.question, "Resume queue mail?");
     assert_eq!(preview.now, "paused; 13 jobs waiting (12 available), 3 running");

@@ -129,6 +129,12 @@ impl TestConsole {
         acts(self.keys("y"))
     }
 
+    /// Presses keys that ask about a command whose preview reads the cluster, and says yes.
+    pub(super) fn confirmed(&mut self, keys: &str) -> Vec<Effect> {
+        let effects = self.keys(keys);
+        self.bind_and_confirm(effects)
+    }
+
     /// The id of the row under the cursor.
     pub(super) fn cursor(&self) -> String {
         self.model.row().map(|row| row.id).unwrap_or_default()

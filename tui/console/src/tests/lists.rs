@@ -61,7 +61,7 @@ fn the_cursor_stays_on_its_job_when_newer_ones_arrive() {
     let effects = console.list_jobs(page([9, 8, 7]));
     assert_eq!((console.cursor(), &*asks(&effects, Part::Rows)[0].1.query.from), ("3".into(), "5"), "its page is held");
     console.list_jobs(page([5, 4, 3, 2]));
-    assert_eq!(acts(console.keys("cy")), [run(1, "cancel 3")]);
+    assert_eq!(console.confirmed("c"), [run(2, "cancel 3")]);
     console.keys("g");
     console.list_jobs(page([9, 8, 7]));
     assert_eq!(console.cursor(), "9");
@@ -108,7 +108,7 @@ fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
     console.enter("filter waiting<100");
     assert_eq!(ids(&console), ["mail", "-odd"]);
     console.keys("aP");
-    assert!(console.draw(80, 24).contains("And 1 more: pause mail"));
+    assert!(console.draw(80, 24).contains("Pause queue mail?"));
     assert_eq!(acts(console.keys("y")), [run(1, "pause -- -odd"), run(2, "pause mail")]);
     console.keys("0/");
     assert_eq!((toast(&console), console.model.dialog.is_none()), ("this view has nothing to filter", true));
@@ -124,7 +124,7 @@ fn schedules_limits_and_workers_have_their_actions() {
     console.keys("je0");
     let asked = console.press(KeyCode::Enter);
     assert_eq!(console.bind_and_confirm(asked), [run(4, "limit mail --running 50")]);
-    assert_eq!(acts(console.keys("jjPy")), [run(5, "quiet --off w1")]);
+    assert_eq!(console.confirmed("jjP"), [run(6, "quiet --off w1")]);
 }
 
 #[test]
@@ -206,16 +206,16 @@ fn click(console: &mut TestConsole, text: &str) -> Vec<Effect> {
 #[test]
 fn a_click_selects_and_the_next_one_opens() {
     let mut console = TestConsole::healthy();
-    click(&mut console, "n3   follower");
+    click(&mut console, "n3    follower");
     click(&mut console, "K kill");
     assert_eq!(click(&mut console, "Do it"), [run(1, "kill n3")]);
     click(&mut console, "4 jobs");
     console.list_jobs(jobs());
-    click(&mut console, "309");
+    click(&mut console, "309  retryable");
     assert_eq!((console.model.view, console.cursor()), (View::Jobs, "309".into()));
-    click(&mut console, "attempt");
+    click(&mut console, "attempt  age");
     assert_eq!(console.model.listed(&lists::jobs::LIST).get(0).unwrap().id, "312");
-    click(&mut console, "309");
+    click(&mut console, "309  retryable");
     assert_eq!(console.model.view, View::Page);
 }
 

@@ -109,7 +109,7 @@ fn committed(seq: u64) -> Event {
         })),
         ..Default::default()
     };
-    Event::Observations(wire::Observations { list: vec![observation] })
+    Event::Observations(wire::Observations { list: vec![observation], sent: Vec::new() })
 }
 
 async fn received(fake: &Script) -> Received {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyCode;
-use raftdeck_control::text::schedules;
+use raftdeck_control::read::{limits, schedules, workers};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire;
 use ratatui::{
@@ -207,9 +207,9 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
     let worker = wire::Worker { name: "w1".into(), handlers: vec!["send".into()], quiet: true, ..Default::default() };
     for (list, row) in [
         (&lists::schedules::LIST, schedules::schedule_row(&schedule)),
-        (&lists::limits::LIST, schedules::limits_row(&limits.queues[0])),
-        (&lists::waits::LIST, schedules::wait_row(&limits.waits[0])),
-        (&lists::workers::LIST, schedules::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS)),
+        (&lists::limits::LIST, limits::limits_row(&limits.queues[0])),
+        (&lists::throttled::LIST, limits::wait_row(&limits.waits[0])),
+        (&lists::workers::LIST, workers::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS)),
     ] {
         console.answer(list, Part::Rows, Table::from_iter([row]));
     }
@@ -370,7 +370,7 @@ fn the_mono_theme_has_no_colours_and_shows_the_cursor() {
     let buffer = buffer(&console.model, 120, 40);
     assert!(buffer.content.iter().all(|c| c.fg == Color::Reset && c.bg == Color::Reset));
     let reversed = |y| buffer[(5, y)].modifier.contains(Modifier::REVERSED);
-    assert_eq!((1..8).filter(|y| reversed(*y)).count(), 1);
+    assert_eq!((1..13).filter(|y| reversed(*y)).count(), 1);
 }
 
 #[test]
@@ -444,7 +444,7 @@ fn a_slow_disk_is_visible_in_every_size() {
     console.status(wire::NodeStatus { commit_latency: latency(14_000), fsync_latency: latency(900), ..status(2) });
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {
         let screen = text(&console.model, width, height);
-        let row = screen.lines().find(|line| line.contains(" n3   follower")).expect("a row");
+        let row = screen.lines().find(|line| line.contains(" n3    follower")).expect("a row");
         assert!(row.contains("slow disk") && (width == 80 || row.contains("212ms")), "{screen}");
         assert!(screen.lines().take(2).any(|header| header.contains("p99 14ms")), "{screen}");
     }
@@ -468,10 +468,13 @@ fn the_logs_keep_the_place_where_they_part() {
         }
     }
     let screen = text(&console.model, 80, 24);
-    let n4 = screen.lines().find(|line| line.contains("│ n4 B")).expect("the log of n4");
+    let n4 = screen.lines().find(|line| line.contains("│ n4       B")).expect("the log of n4");
     assert!(n4.contains("(6) !6! !6!"), "{screen}");
-    let leader = screen.lines().find(|line| line.contains("n2 ★")).expect("the log of n2");
-    assert!(leader.contains("[7] [7] [7] ... [7]") && leader.ends_with("[7]  ·   ·  │"), "{screen}");
+    let leader = screen.lines().find(|line| line.contains("│ n2 n1 n3 ★")).expect("the log of n2");
+    assert!(
+        leader.contains("[7] [7] [7] ... [7]") && leader.trim_end_matches([' ', '│']).ends_with("[7]  ·"),
+        "{screen}"
+    );
 }
 
 #[test]

@@ -59,13 +59,13 @@ run 2s
 ";
 
 /// A console that shows a simulation, without a terminal.
-struct Console {
-    model: Model,
+pub(super) struct Console {
+    pub(super) model: Model,
     stretches: mpsc::Receiver<Stretch>,
 }
 
 impl Console {
-    fn new(simulation: Simulation) -> Console {
+    pub(super) fn new(simulation: Simulation) -> Console {
         let mut stretches = crate::io::simulator::start(&simulation).unwrap();
         let mut model = Headless::watching(None, &ConsoleArgs::default()).model;
         let first = stretches.blocking_recv().unwrap();
@@ -74,7 +74,7 @@ impl Console {
     }
 
     /// Types a text; a line feed is Enter.
-    fn type_keys(&mut self, text: &str) {
+    pub(super) fn type_keys(&mut self, text: &str) {
         for key in text.chars() {
             let code = if key == '\n' { KeyCode::Enter } else { KeyCode::Char(key) };
             self.tell(0, Body::Key(KeyEvent::new(code, KeyModifiers::NONE)));
@@ -82,12 +82,12 @@ impl Console {
     }
 
     /// Advances the clock of the console.
-    fn advance(&mut self, ms: u64) {
+    pub(super) fn advance(&mut self, ms: u64) {
         self.tell(ms, Body::Tick);
     }
 
     /// Sends a message and waits until the simulation has reached the time that the model needs.
-    fn tell(&mut self, after_ms: u64, body: Body) {
+    pub(super) fn tell(&mut self, after_ms: u64, body: Body) {
         let Time { run_ms, unix_ms } = self.model.now;
         let at = Time { run_ms: run_ms + after_ms, unix_ms: unix_ms + after_ms };
         update(&mut self.model, Msg { at, body });

@@ -66,10 +66,8 @@ fn what_stops_nodes_asks_first() {
     console.model.is_local = true;
     assert_eq!(console.enter("restart --rolling"), []);
     assert_eq!(console.keys("y"), [run(1, "restart --rolling")]);
-    assert_eq!([console.enter("down"), console.keys("y"), console.press(KeyCode::Enter)], [[], [], []]);
-    console.enter("down");
-    console.keys("down");
-    assert_eq!(console.press(KeyCode::Enter), [run(2, "down")]);
+    assert!(matches!(console.enter("down")[..], [Effect::Bind { .. }]));
+    assert_eq!([console.keys("y"), console.press(KeyCode::Enter)], [[], []]);
 }
 
 #[test]

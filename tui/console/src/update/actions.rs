@@ -1,12 +1,13 @@
 //! Runs the action of a key, or one that was chosen by its name.
 
-use super::{commands, copy, groups, navigation, playback, rows};
+use super::{commands, copy, groups, leaving, navigation, picture, playback, rows, targets};
 use crate::{
     history::simulation::Stop,
     lists,
     model::{
         Dialog, Model, Palette, Source,
         bindings::{Action, Binding, Direction, When},
+        form,
         msg::Effect,
         text_field::Field,
         view::View,
@@ -57,19 +58,22 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         }
     }
     match action {
-        Action::Quit => return Ok(vec![Effect::Quit]),
+        Action::Quit => return Ok(leaving::quit(model)),
         Action::Suspend => return Ok(vec![Effect::Suspend]),
         Action::Repaint => return Ok(vec![Effect::Repaint]),
         Action::Dump => return Ok(vec![Effect::Dump]),
         Action::Record => return record(model),
         Action::Copy => return copy::copy(model),
         Action::Mouse => return Ok(mouse(model)),
-        Action::OnNode(name) => return commands::on_node(model, name),
+        Action::OnNodes(operation) => return commands::apply(model, operation),
         Action::OnRows(does) => return list.map_or(Ok(Vec::new()), |list| rows::act(model, list, does)),
-        Action::Cut => return commands::cut(model),
+
         Action::Heal => return commands::ask_words(model, &["heal"]),
         Action::ShowTab => return commands::tab(model, false),
         Action::CloseTab => return commands::tab(model, true),
+        Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_stage() => {
+            commands::open_submit_to_node(model)?;
+        }
         Action::Form(spec) => commands::open_form(model, spec, |_| None)?,
         Action::Help => model.dialog = Some(Dialog::Palette(Palette { help: true, ..Palette::default() })),
         Action::Palette => model.dialog = Some(Dialog::Palette(Palette::default())),
@@ -105,8 +109,12 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             model.every = !model.every;
             model.reading = None;
         }
-        Action::NextPane => model.focus = model.focus.turned(1, model.shown().has_groups()),
-        Action::PreviousPane => model.focus = model.focus.turned(-1, model.shown().has_groups()),
+        Action::NextPane => picture::turn_focus(model, 1),
+        Action::PreviousPane => picture::turn_focus(model, -1),
+        Action::Stage => picture::switch_layout(model),
+        Action::Matrix => picture::switch_matrix(model),
+        Action::NextMessage => picture::open_next_message(model)?,
+        Action::SlowReplay => picture::replay(model)?,
         Action::Range => model.range = model.range.next(),
         Action::Zoom => model.zoom = !model.zoom,
         Action::Sort | Action::Reverse if model.view != View::Cluster => {
@@ -137,8 +145,11 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
 /// Runs what an action means in a list. Returns false if it means the same as elsewhere.
 fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: Action) -> Result<bool, String> {
     match action {
-        Action::Mark => rows::mark(model, list),
-        Action::MarkAll => rows::mark_all(model, list)?,
+        Action::Mark => {
+            targets::toggle_mark(model, list)?;
+            rows::select(model, list, model.listed(list).cursor + 1);
+        }
+        Action::MarkAll => targets::mark_all(model, list)?,
         Action::Details => rows::details(model, list),
         Action::NextPane => rows::turn(model, list, 1),
         Action::PreviousPane => rows::turn(model, list, -1),

@@ -7,13 +7,23 @@
 //! - a command that takes the quorum away is never one key press: its name has to be typed.
 
 use raftdeck_control::{
-    commands::{Cluster, Command, Confirmation, Impact, Node, Preview, Runs, Shown},
-    text::shell_line,
+    commands::{
+        Cluster, Command, Impact, Node, Preview, Runs, Shown,
+        operation::{Operation, Origin, only},
+    },
+    failure::Failure,
+    submission::Step,
+    text::{count, shell_line},
 };
+use raftdeck_shared::ids::GroupId;
 
-use super::{feeds, rows};
+use super::{feeds, rows, targets};
 use crate::{
-    lists::{self, commands::Output, declaration::FormSpec},
+    lists::{
+        self,
+        commands::Output,
+        declaration::{FormSpec, Word},
+    },
     model::{
         Button, Confirm, Dialog, Model, Pending, Source,
         form::{self, Form},
@@ -22,10 +32,7 @@ use crate::{
         view::View,
     },
     style::{text::clean, theme::Tone},
-    world::{
-        fact::{Fact, Slot},
-        jobs, node,
-    },
+    world::{fact::Fact, node},
 };
 
 /// Most outputs that are kept of commands that have ended, and their size.
@@ -34,6 +41,9 @@ const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
 /// A longer output does not fit into a message.
 const MESSAGE_BYTES_MAX: usize = 200;
+
+/// After this time the operator has turned to something else, and a form would take their keys.
+const FORM_RETURNS_WITHIN_MS: u64 = 2_000;
 
 /// The cluster as the console sees it now.
 pub(crate) fn cluster(model: &Model) -> Cluster {
@@ -63,35 +73,58 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
             .answer(&lists::queues::LIST, Part::Rows)
             .map_or(world.queues(), |(table, _)| &table.queues)
             .to_vec(),
-        jobs: world.jobs.iter().flat_map(|page| &page.jobs).map(|job| (job.id, jobs::state(job).to_owned())).collect(),
     }
 }
 
-/// What a command would do now. Nothing for one that would be refused by now.
-pub(crate) fn preview(model: &Model, command: &Command) -> Preview {
-    command.preview(&cluster(model)).unwrap_or_default()
+/// What a command would do now, or why it would be refused by now.
+pub(crate) fn preview(model: &Model, command: &Command) -> Result<Option<Preview>, String> {
+    command.preview(&cluster(model)).map_err(|failure| failure.message().to_owned())
+}
+
+/// Checks a command, and fixes what it means: the node that `leader` stands for, and whether it has to be forced.
+fn prepare(model: &Model, cluster: &Cluster, command: Command) -> Result<Command, Failure> {
+    if command.changes_cluster() {
+        model.check_verb(command.verb)?;
+    } else {
+        model.check_role(command.verb.name, command.verb.roles)?;
+    }
+    check_live(model, command.verb.name)?;
+    let mut command = command.with_leader(cluster, Some(model.live.group()))?;
+    command.check_in_console(cluster)?;
+    if command.preview(cluster)?.is_some_and(|preview| preview.loses_quorum) {
+        command.force();
+    }
+    Ok(command)
 }
 
 /// Asks the operator about commands of one kind, or runs them at once if they take nothing away. Fails if one would be refused.
-pub(crate) fn ask(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Result<Vec<Effect>, String> {
+pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> Result<Vec<Effect>, String> {
     let cluster = cluster(model);
-    for command in &mut all {
-        model.check_verb(command.verb)?;
-        check_live(model, command.verb.name)?;
-        if command.preview(&cluster).map_err(|failure| failure.message().to_owned())?.loses_quorum {
-            command.force();
-        }
-    }
-    if all.iter().all(|command| command.confirmation() == Confirmation::None) {
+    let prepared: Result<Vec<Command>, Failure> =
+        all.into_iter().map(|command| prepare(model, &cluster, command)).collect();
+    let all = prepared.map_err(|failure| failure.message().to_owned())?;
+    if !all.iter().any(Command::asks) {
         return Ok(start(model, all, form.as_ref()));
     }
-    let reads_first = all.iter().any(|command| command.confirmation() == Confirmation::Bound);
+    Ok(open_question(model, all, form))
+}
+
+/// The operator has not typed this command, so even a harmless one is shown first.
+pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Vec<Effect>, String> {
+    let command = model.verbs.parse(&Vec::from_iter(words.iter().map(String::as_str)))?;
+    let command = prepare(model, &cluster(model), command).map_err(|failure| failure.message().to_owned())?;
+    Ok(open_question(model, vec![command], None))
+}
+
+fn open_question(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
+    let reads_first = all.iter().any(Command::needs_binding);
     let binding = reads_first.then(|| model.next_act());
     let effects = Vec::from_iter(binding.map(|act| Effect::Bind { act, commands: all.clone() }));
     let command = all.remove(0);
-    let confirm = Confirm { command, more: all, binding, form, button: Button::Cancel, typed: Default::default() };
+    let confirm =
+        Confirm { command, more: all, binding, form, button: Button::Cancel, typed: Default::default(), top: 0 };
     model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
-    Ok(effects)
+    effects
 }
 
 /// Returns the read for which the open question waits.
@@ -127,8 +160,11 @@ pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>
 }
 
 pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
+    let cluster = cluster(model);
     let start = |command: Command| {
-        if let Impact::Changes(action) = command.verb.impact {
+        if let Impact::Changes(action) = command.verb.impact
+            && command.changes_cluster()
+        {
             let title = if command.has_private_title() { command.verb.name.to_owned() } else { command.title() };
             model.add_fact(Fact::Did { text: clean(&format!("YOU {title}")), action });
         }
@@ -137,12 +173,25 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
             title: clean(&command.title()),
             is_private: command.has_private_title(),
             verb: Some(command.verb),
+            begun_run_ms: model.now.run_ms,
             form: form.cloned(),
         };
         let act = begin(model, pending, shell_line(command.words()));
+        if command.verb.name == "submit" {
+            model.add_fact(Fact::Submit(act.0, Step::Began));
+        }
         let same_as = model.same_as.clone();
-        output(model, act).into_iter().for_each(|output| output.same_as = Some(same_as.clone()));
-        if command.verb.shown != Shown::Message {
+        if let Some(output) = output(model, act) {
+            output.same_as = Some(same_as);
+            output.title = command.title();
+            output.is_change = command.changes_cluster();
+            if let Ok(Some(preview)) = command.preview(&cluster)
+                && command.changes_cluster()
+            {
+                output.preview = preview.lines(None, "before");
+            }
+        }
+        if command.shown() != Shown::Message {
             rows::open_page(model, &lists::commands::LIST, act.0.to_string());
         }
         Effect::Run { act, command: Box::new(command) }
@@ -174,10 +223,17 @@ pub(crate) fn output(model: &mut Model, act: ActId) -> Option<&mut Output> {
     model.outputs.iter_mut().find(|output| output.act == act.0)
 }
 
-/// Takes the end of a command. A refused form is opened again.
+/// Takes the end of a command. A form that is refused at once is opened again; otherwise its key brings it back.
 pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String>) {
-    let Pending { title, is_private, verb, form } = model.pending.remove(&act.0).unwrap_or_default();
+    let Pending { title, is_private, verb, begun_run_ms, form } = model.pending.remove(&act.0).unwrap_or_default();
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
+    if is_submit {
+        model.add_fact(Fact::Submit(act.0, Step::Left));
+    }
+    // On the stage, the line below the logs tells why a job was not accepted, and nothing may cover it.
+    let is_told =
+        model.view == View::Cluster && model.is_stage() && model.lesson.is_none() && model.live.followed.has(act.0);
+    let is_prompt = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURNS_WITHIN_MS;
     let is_shown =
         model.list() == Some(&lists::commands::LIST) && model.row().is_some_and(|row| row.id == act.0.to_string());
     let mut text = outcome.clone().unwrap_or_default();
@@ -198,23 +254,25 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
         Ok(_) => model.notify(Tone::Good, clean(&text)),
         Err(why) => {
             let failed = clean(&format!("{title} failed: {why}"));
-            if !is_shown {
+            if !is_shown && !is_told {
                 model.notify(Tone::Bad, failed.clone());
             }
             let failed = verb.filter(|_| is_private).map_or(failed, |verb| format!("{} failed", verb.name));
             model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
             match form.map(|form| Form { wrong: clean(&why), ..form }) {
-                Some(form) if model.dialog.is_none() => model.dialog = Some(Dialog::Form(form)),
+                Some(form) if model.dialog.is_none() && is_prompt && !is_told => {
+                    model.dialog = Some(Dialog::Form(form));
+                }
                 form => model.refused = form.or(model.refused.take()),
             }
         }
     }
 }
 
-pub(crate) fn stop(model: &Model, act: ActId) -> Result<Vec<Effect>, String> {
+pub(crate) fn stop(model: &Model, act: ActId) -> Result<Effect, String> {
     match model.pending.get(&act.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
         verb if verb.runs == Runs::Uninterrupted => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
-        _ => Ok(vec![Effect::Stop(act)]),
+        _ => Ok(Effect::Stop(act)),
     }
 }
 
@@ -245,30 +303,16 @@ pub(crate) fn check_live(model: &Model, name: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the marked nodes; without marks, the node under the cursor.
-fn marked(model: &Model) -> Vec<String> {
-    let slots = if model.marked.is_empty() { vec![Slot(model.cursor)] } else { model.marked.iter().copied().collect() };
-    slots.into_iter().filter_map(|slot| Some(model.live.node(slot)?.name.clone())).collect()
-}
-
-// The functions below ask about a command for what is marked or under the cursor. Their errors say why there is no question.
-
-/// Asks about a command for a node, such as `kill`.
-pub(crate) fn on_node(model: &mut Model, name: &str) -> Result<Vec<Effect>, String> {
-    let node = model.live.node(Slot(model.cursor)).map(|node| node.name.clone());
-    let group = model.live.selected.filter(|_| name == "transfer").map(|group| format!("--group={}", group.0));
-    node.map_or_else(
-        || Ok(Vec::new()),
-        |node| ask_words(model, &Vec::from_iter([name, &node].into_iter().chain(group.as_deref()))),
-    )
-}
-
-pub(crate) fn cut(model: &mut Model) -> Result<Vec<Effect>, String> {
-    ask_words(model, &["cut", &marked(model).join(",")])
+/// Asks about an operation on the chosen rows.
+pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effect>, String> {
+    let group = model.live.selected.filter(|group| *group != GroupId::FIRST);
+    let origin = Origin { verbs: &model.verbs, cluster: &cluster(model), group };
+    let commands = operation.commands(&targets::rows(model)?, origin)?;
+    ask(model, commands, None)
 }
 
 pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
-    let Some(node) = model.live.nodes.get(model.cursor) else { return Ok(Vec::new()) };
+    let node = *only("a tab", &targets::nodes(model))?;
     let name = node.name.clone();
     if !model.is_local {
         return Err("this is not a local cluster: its nodes have no tabs here".into());
@@ -299,8 +343,33 @@ pub(crate) fn open_form(
             false => "fault injection is off; set enable_faults = true in cluster.toml and restart the nodes".into(),
         });
     }
-    let refused = model.refused.take_if(|form| form.spec == spec && !spec.edits);
-    let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &marked(model)), given));
+    let chosen = Vec::from_iter(targets::nodes(model).iter().map(|node| node.name.clone()));
+    let places = spec.words.iter().filter(|(_, word)| matches!(word, Word::Node(_))).count();
+    if places > 0 && chosen.len() > places {
+        return Err(format!(
+            "{} takes {}, and {} are marked (esc removes the marks)",
+            spec.verb(),
+            count(places, "node"),
+            chosen.len()
+        ));
+    }
+    let refused = model.refused.take_if(|form| form.spec == spec && !spec.edits && !lasts);
+    let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
     model.dialog = Some(Dialog::Form(form));
     Ok(())
+}
+
+/// Opens the form of a job for the selected node. Enter alone submits one that any cluster can run.
+pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
+    let node = only("submit", &targets::nodes(model))?.name.clone();
+    let refused = model.refused.take_if(|form| *form.spec == form::SUBMIT);
+    let typed = |field: &str| {
+        let entry = refused.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;
+        Some(entry.value())
+    };
+    open_form(model, &form::SUBMIT, |field| match field {
+        "node" => Some(node.clone()),
+        "handler" => typed(field).or_else(|| Some("echo".into())),
+        _ => typed(field),
+    })
 }

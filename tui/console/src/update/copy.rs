@@ -2,6 +2,7 @@
 
 use raftdeck_control::text::values::shell_line;
 
+use super::targets;
 use crate::{
     lists::row::{Row, Value},
     model::{Dialog, Model, msg::Effect, view::View},
@@ -30,7 +31,9 @@ fn text(model: &Model) -> Option<String> {
             let all = [&confirm.command].into_iter().chain(&confirm.more);
             Some(Vec::from_iter(all.map(|command| command.line(&model.flags))).join("; "))
         }
-        _ if model.list().is_some() => Some(of_row(model, &model.row()?)),
+        _ if model.list().is_some() => {
+            Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| of_row(model, row))).join("\n"))
+        }
         (_, View::Log) => log.held.and_then(|at| log.lines.get(at).cloned()),
         _ if !model.same_as.is_empty() => Some(model.same_as.clone()),
         _ => model.shown().node(Slot(model.cursor)).map(|node| format!("{} {}", node.name, node.api)),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_control::commands::Preview;
 
-use super::{commands, copy, navigation, palette};
+use super::{commands, copy, leaving, navigation, palette};
 use crate::{
     model::{
         Button, Confirm, Dialog, Model,
@@ -22,6 +22,8 @@ use crate::{
 
 /// The durations of a fault that the arrow keys offer.
 const DURATIONS_S: [u64; 6] = [15, 30, 60, 120, 300, 600];
+
+const SCROLL_LINES: usize = 5;
 
 pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
     let Some(open) = model.dialog.take() else { return Vec::new() };
@@ -38,6 +40,10 @@ pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
             Vec::new()
         }
         Dialog::Confirm(confirm) => confirm_key(model, *confirm, key),
+        Dialog::Leaving(_) => {
+            model.dialog = Some(open);
+            leaving::key(key)
+        }
         Dialog::Form(form) => form_key(model, form, key),
     }
 }
@@ -73,7 +79,7 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
             let typed = field.text();
             filtered(model, &typed);
         }
-        Some(Dialog::Form(_)) | None => {}
+        Some(Dialog::Form(_) | Dialog::Leaving(_)) | None => {}
     }
 }
 
@@ -102,20 +108,27 @@ fn filtered(model: &mut Model, text: &str) {
 }
 
 fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Effect> {
-    let preview = commands::preview(model, &confirm.command);
+    let needs_phrase = match commands::preview(model, &confirm.command) {
+        Ok(preview) => preview.as_ref().is_some_and(Preview::needs_phrase),
+        Err(why) => return commands::or_notify(model, Err(format!("nothing was done: {why}"))),
+    };
     match key.code {
-        KeyCode::Char('n') if !preview.needs_phrase() => return cancelled(model),
+        KeyCode::Char('n') if !needs_phrase => return cancelled(model),
         _ if confirm.binding.is_some() => {}
-        KeyCode::Char('y') if !preview.needs_phrase() => return confirmed(model, confirm),
-        KeyCode::Char('c') if !preview.needs_phrase() => {
+        KeyCode::Char('y') if !needs_phrase => return confirmed(model, confirm),
+        KeyCode::Char('c') if !needs_phrase => {
             model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
             return copy::copy(model).unwrap_or_default();
         }
-        KeyCode::Enter => match confirm.chosen(&preview) {
+        KeyCode::Enter => match confirm.chosen(needs_phrase) {
             Some(Button::Go) => return confirmed(model, confirm),
             Some(Button::Cancel) => return cancelled(model),
             None => {}
         },
+        KeyCode::PageUp => confirm.top = confirm.top.saturating_sub(SCROLL_LINES),
+        KeyCode::PageDown => {
+            confirm.top = (confirm.top + SCROLL_LINES).min(model.last_frame.top_max.unwrap_or_default());
+        }
         KeyCode::Up | KeyCode::Down => {
             if let Some(duration) = confirm.command.duration() {
                 let mut durations = DURATIONS_S.into_iter().map(Duration::from_secs);
@@ -125,7 +138,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
                 confirm.command.set_duration(chosen.unwrap_or(duration));
             }
         }
-        _ if preview.needs_phrase() => {
+        _ if needs_phrase => {
             confirm.typed.key(key);
         }
         KeyCode::Tab | KeyCode::BackTab | KeyCode::Left | KeyCode::Right => {
@@ -158,8 +171,8 @@ fn cancelled(model: &mut Model) -> Vec<Effect> {
 
 impl Confirm {
     /// Returns what Enter would do now; none until the phrase is right.
-    pub(crate) fn chosen(&self, preview: &Preview) -> Option<Button> {
-        match (preview.needs_phrase(), self.typed.text().trim()) {
+    pub(crate) fn chosen(&self, needs_phrase: bool) -> Option<Button> {
+        match (needs_phrase, self.typed.text().trim()) {
             (false, _) => Some(self.button),
             (true, "") => Some(Button::Cancel),
             (true, typed) => (typed == self.command.phrase()).then_some(Button::Go),

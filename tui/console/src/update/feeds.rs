@@ -6,8 +6,10 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::ids::{GroupId, NodeId};
+use raftdeck_control::read::{Contact, Routes};
+use raftdeck_shared::ids::GroupId;
 
+use super::targets;
 use crate::{
     lists::{
         self,
@@ -17,12 +19,16 @@ use crate::{
     },
     model::{Dialog, LogText, Model, listing::Part, msg::Effect, view::View},
     world::{
+        World,
         fact::{Fact, Slot},
         overview,
     },
 };
 
 const ASK_EVERY_MS: u64 = 750;
+
+/// The details beside a list may have a large payload.
+const DETAILS_EVERY_MS: u64 = 1_500;
 
 /// A long search takes at most one part in so many of the time of a node.
 const SEARCH_SHARE: u64 = 3;
@@ -48,6 +54,14 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
         }
     }
     let mut effects = Vec::from_iter(parts.into_iter().filter_map(|(list, part)| ask(model, list, part, ASK_EVERY_MS)));
+    if let Some(list) = model.list() {
+        if model.listing(list).marking.is_some() {
+            effects.extend(ask(model, list, Part::Marks, 0));
+        }
+        if model.view != View::Page && list.read_details.is_some() && model.row().is_some() {
+            effects.extend(ask(model, list, Part::Details, DETAILS_EVERY_MS));
+        }
+    }
     effects.extend(log(model));
     effects
 }
@@ -63,9 +77,12 @@ fn stop_hidden_searches(model: &mut Model) {
     }
 }
 
-/// Asks for the names that complete what is being typed.
+/// Asks for the names that complete what is being typed, and for the queues that the preview of a remedy counts.
 pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
     let is_typed = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
+    if model.view == View::Problems && model.is_live() && !is_typed {
+        return Vec::from_iter(ask(model, &lists::queues::LIST, Part::Rows, COUNT_EVERY_MS));
+    }
     let lists = [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST];
     lists.into_iter().filter(|_| is_typed).filter_map(|list| ask(model, list, Part::Rows, COUNT_EVERY_MS)).collect()
 }
@@ -73,7 +90,7 @@ pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
 fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
     let every_ms = match part {
         Part::Rows if list.is_costly => Some(COUNT_EVERY_MS),
-        Part::Rows => list.read.map(|_| every_ms),
+        Part::Rows | Part::Marks => list.read.map(|_| every_ms),
         Part::Count => list.count.map(|_| COUNT_EVERY_MS),
         Part::Details => list.read_details.map(|_| every_ms),
     }?;
@@ -95,20 +112,21 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
         feed.asked = Some((query.clone(), now_ms));
     }
     feed.is_open = true;
-    let world = &model.live;
-    let live = || world.nodes.iter().filter(|node| node.live());
-    let address = |id: NodeId| live().find(|node| node.id == Some(id)).map(|node| node.api.clone());
-    let servers = match world.groups() {
-        groups if groups.is_empty() => {
-            let best = overview::most_applied(&world.nodes, overview::leader(&world.nodes));
-            vec![best.and_then(|status| address(status.id())).or_else(|| live().next().map(|node| node.api.clone()))]
-        }
-        groups => {
-            groups.iter().map(|group| group.leader.iter().chain(&group.replicas).find_map(|id| address(*id))).collect()
-        }
-    };
-    let nodes = live().map(|node| (node.id.map_or(0, |id| id.0), node.name.clone(), node.api.clone())).collect();
-    Some(Effect::Ask(list, part, Box::new(Request { query, nodes, servers, so_far })))
+    Some(Effect::Ask(list, part, Box::new(Request { query, routes: routes(&model.live), so_far })))
+}
+
+fn routes(world: &World) -> Routes {
+    let members = world.nodes.iter().filter(|node| !world.gone(node));
+    let nodes = members.map(|node| Contact {
+        id: node.id,
+        name: node.name.clone(),
+        api: node.api.clone(),
+        answers: node.live(),
+    });
+    let best = overview::most_applied(&world.nodes, overview::leader(&world.nodes)).map(|status| status.id());
+    let any = || world.nodes.iter().find(|node| node.live())?.id;
+    let best = best.filter(|id| world.by_id(*id).is_some_and(|node| node.live())).or_else(any);
+    Routes::new(nodes.collect(), &world.groups(), best)
 }
 
 fn log(model: &mut Model) -> Option<Effect> {
@@ -128,12 +146,21 @@ pub(crate) fn expire(model: &mut Model) {
 pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answer: Result<Arc<Table>, String>) {
     let Some(list) = lists::named(name) else { return };
     let (is_wanted, now_ms) = (query == model.query(list, part), model.now.run_ms);
+    if part == Part::Marks {
+        model.listing_mut(list).feeds.remove(&part);
+        if is_wanted {
+            targets::mark_page(model, list, answer);
+        }
+        return;
+    }
+    // A payload enters the history, and so a recording, only if the operator opens its page.
+    let is_kept = is_wanted && (part != Part::Details || model.view == View::Page);
     let held = answer
         .as_ref()
         .ok()
         .filter(|_| is_wanted && part == Part::Rows)
         .and_then(|table| held_page(model, list, table));
-    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_wanted && held.is_none()) {
+    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_kept && held.is_none()) {
         Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
         Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
         Some(fact) => model.add_fact(fact),

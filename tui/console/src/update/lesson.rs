@@ -216,7 +216,7 @@ pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
             }
             Vec::new()
         }
-        KeyCode::Esc if has_left_once => vec![Effect::Quit],
+        KeyCode::Esc if has_left_once => super::leaving::quit(model),
         KeyCode::Esc => {
             lesson.leaves = true;
             model.notify(Tone::Warn, "Press esc again to leave the lesson; its cluster is removed");

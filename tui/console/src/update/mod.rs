@@ -8,17 +8,20 @@ pub(crate) mod dialog;
 pub(crate) mod feeds;
 pub(crate) mod fuzzy;
 pub(crate) mod groups;
+pub(crate) mod leaving;
 pub(crate) mod lesson;
 pub(crate) mod members;
 pub(crate) mod mouse;
 pub(crate) mod navigation;
 pub(crate) mod palette;
+pub(crate) mod picture;
 pub(crate) mod playback;
 pub(crate) mod rows;
+pub(crate) mod targets;
 
 use std::sync::Arc;
 
-use crossterm::event::{KeyEvent, KeyEventKind};
+use crossterm::event::{KeyCode, KeyEvent, KeyEventKind};
 
 use self::actions::{act, is_elsewhere};
 use crate::{
@@ -43,6 +46,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let binding = commands::binding(model);
     let is_answer = matches!(msg.body, Body::Bound(..));
     let mut effects = take(model, msg);
+    model.is_replay_shown &= model.playback.is_some();
     if !is_answer && commands::binding(model) != binding {
         effects.extend(binding.map(Effect::Stop));
     }
@@ -51,6 +55,9 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     if !is_news {
         rows::settle(model);
         effects.extend(feeds::request(model));
+    }
+    if leaving::is_over(model) {
+        effects.push(Effect::Quit);
     }
     if is_tick {
         effects.extend(feeds::request_names(model));
@@ -112,6 +119,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
                 output.progress = clean(&text);
             }
         }
+        Body::Submit(act, step) => model.add_fact(Fact::Submit(act.0, step)),
         Body::Bound(act, bound) => commands::bound(model, act, bound),
         Body::Done(act, outcome) => commands::done(model, act, outcome),
     }
@@ -147,12 +155,17 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         return Vec::new();
     }
     model.is_cursor_placed = true;
-    if let Some(action) = keymap::always(event) {
-        return act(model, action);
+    match keymap::always(event) {
+        // In a dialog, Ctrl-C closes only that.
+        Some(Action::Quit) if model.dialog.is_some() && !model.is_cramped => {
+            return dialog::key(model, &KeyCode::Esc.into());
+        }
+        Some(action) => return act(model, action),
+        None => {}
     }
     if model.is_cramped {
-        let row = model.keys.find(event, model.place());
-        return row.filter(|row| row.binding.action == Action::Quit).map_or_else(Vec::new, |_| vec![Effect::Quit]);
+        let quits = model.keys.find(event, model.place()).is_some_and(|row| row.binding.action == Action::Quit);
+        return if quits { leaving::quit(model) } else { Vec::new() };
     }
     if model.dialog.is_some() {
         return dialog::key(model, event);

@@ -2,7 +2,7 @@
 
 use ratatui::layout::Position;
 
-use super::{actions::act, commands, dialog, groups, rows};
+use super::{actions::act, commands, dialog, groups, picture, rows};
 use crate::model::{Hit, Model, bindings::Action, msg::Effect, view::Pane};
 
 pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
@@ -18,8 +18,11 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
         _ if model.dialog.is_some() => {}
         Some(Hit::Key(key)) => return super::key(model, &key),
         Some(Hit::Action(action)) => return act(model, action),
-        Some(Hit::Node(slot)) if slot.0 == model.cursor && was_focused => return act(model, Action::Open),
+        Some(Hit::Node(slot)) if slot.0 == model.cursor && was_focused && !model.is_stage() => {
+            return act(model, Action::Open);
+        }
         Some(Hit::Node(slot)) => (model.cursor, model.is_cursor_placed) = (slot.0, true),
+        Some(Hit::Message(message)) => picture::open_message(model, message),
         Some(Hit::Group(group)) if group == model.live.group() && model.focus == Pane::Groups && was_focused => {
             return act(model, Action::Open);
         }

@@ -57,9 +57,16 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
             return groups::step(model, by).unwrap_or_else(|why| model.notify(Tone::Warn, why));
         }
         View::Cluster => {
-            let rows = model.order.of(model.shown(), &model.shown().overview());
+            let world = model.shown();
+            let mut rows = model.order.of(world, &world.overview());
+            rows.retain(|slot| !model.is_stage() || world.has_replica(&world.nodes[slot.0]));
             let at = rows.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
-            let to = at.saturating_add_signed(by).min(rows.len().saturating_sub(1));
+            // In the picture, the nodes stand in a ring.
+            let to = if model.is_stage() && matches!(by, -1 | 1) {
+                (at + rows.len()).saturating_add_signed(by) % rows.len().max(1)
+            } else {
+                at.saturating_add_signed(by).min(rows.len().saturating_sub(1))
+            };
             model.cursor = rows.get(to).map_or(0, |slot| slot.0);
             return;
         }
@@ -106,6 +113,8 @@ pub(crate) fn page(model: &mut Model, by: isize) {
 pub(crate) fn sideways(model: &mut Model, way: Direction) {
     if model.playback.is_some() && (model.view, model.focus) != (View::Cluster, Pane::Logs) {
         playback::step(model, way);
+    } else if model.view == View::Cluster && model.focus == Pane::Nodes && model.is_stage() {
+        vertical(model, if way == Direction::Back { -1 } else { 1 });
     } else if model.view == View::Cluster {
         horizontal(model, if way == Direction::Back { -1 } else { 1 });
     }
@@ -197,6 +206,10 @@ fn show(model: &mut Model, view: View) {
 /// back to the view before; from the first one, to the present.
 pub(crate) fn back(model: &mut Model) {
     model.toast = None;
+    if model.opened_flight().is_some() {
+        model.opened_message = None;
+        return;
+    }
     let is_open = match (model.view, model.list()) {
         (View::Page, _) => false,
         (_, Some(list)) => model.unmark() | std::mem::take(&mut model.zoom) | rows::restart(model, list),

@@ -43,7 +43,7 @@ pub(crate) fn advance(model: &mut Model) {
     let Some(playback) = model.playback.as_mut().filter(|playback| playback.playing) else { return };
     playback.play(&model.history, model.now, end_ms);
     let waits = matches!(&model.source, Source::Simulation(run) if run.ending.is_none());
-    if playback.at_ms() >= end_ms && !waits {
+    if playback.at_ms() >= end_ms && !waits && playback.playing && !playback.is_replaying() {
         end(model);
     }
 }

@@ -1,10 +1,11 @@
-//! The keys of every list: cursor, pages, marks, order, and the actions that the list declares.
+//! The keys of every list: cursor, pages, order, and the actions that the list declares.
 
-use super::{commands, feeds, navigation, playback};
+use raftdeck_control::commands::operation::only;
+
+use super::{commands, feeds, navigation, playback, targets};
 use crate::{
     lists::{
         self,
-        call::Call,
         declaration::{Does, List},
         row::Row,
     },
@@ -17,10 +18,12 @@ use crate::{
     world::filter::Filter,
 };
 
-const NO_NAME: &str = "its name cannot be part of a command";
-
 /// Shows a list, and gives it the keys.
 pub(crate) fn show(model: &mut Model, list: &'static List) {
+    // Marks that the next action would not take must not stay on the screen.
+    if model.list() != Some(list) {
+        model.unmark();
+    }
     model.browse.focused.insert(View::of(list), list);
     if model.view != View::of(list) {
         navigation::go(model, View::of(list));
@@ -32,7 +35,6 @@ pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
     let all =
         Vec::from_iter(model.view.lists().filter(|other| *other == list || model.check_role("", other.roles).is_ok()));
     let at = all.iter().position(|other| *other == list).unwrap_or_default();
-    model.unmark();
     show(model, all[(at + all.len()).saturating_add_signed(by) % all.len()]);
 }
 
@@ -88,7 +90,6 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
             listing.place = usize::MAX;
         }
         (_, Some(beside)) if is_beyond => {
-            model.unmark();
             show(model, beside);
             select(model, beside, if by < 0 { usize::MAX } else { 0 });
         }
@@ -103,46 +104,6 @@ pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
     !std::mem::take(&mut listing.pages).is_empty()
 }
 
-/// Marks the row under the cursor, or removes its mark, and moves to the next.
-pub(crate) fn mark(model: &mut Model, list: &List) {
-    let (Some(row), at) = (model.row(), model.listed(list).cursor) else { return };
-    if model.listing(list).is_all_marked {
-        let advice = format!("all matching jobs are marked; to leave this one out, add !id:{} to the filter", row.id);
-        return model.notify(crate::style::theme::Tone::Warn, advice);
-    }
-    let listing = model.listing_mut(list);
-    if listing.marks.remove(&row.id).is_none() {
-        listing.marks.insert(row.id.clone(), row);
-    }
-    select(model, list, at + 1);
-}
-
-/// Marks all rows that match the filter, or removes the marks.
-pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
-    // Only a list that is counted apart has more rows than the console knows.
-    let is_by_query = list.has_query && list.count.is_some();
-    if is_by_query {
-        query_option(model)?;
-    }
-    let listed = model.listed(list);
-    let was_all =
-        model.listing(list).is_all_marked || (!is_by_query && model.listing(list).marks.len() == listed.len());
-    model.unmark();
-    let listing = model.listing_mut(list);
-    if is_by_query {
-        listing.is_all_marked = !was_all;
-    } else if !was_all {
-        listing.marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect();
-    }
-    Ok(())
-}
-
-/// The option of a command for all jobs that match the filter.
-fn query_option(model: &Model) -> Result<String, String> {
-    let filter = model.filter().ok_or("filter the jobs first: press / or f")?;
-    Ok(format!("--query={}", filter.text))
-}
-
 /// Sorts by a column, or as the source does.
 pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
     let listing = model.listing_mut(list);
@@ -153,6 +114,10 @@ pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
 /// Opens the page of a row.
 pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
     model.filters.remove(View::Page.name());
+    // The page asks at once, so that the history gets what it shows.
+    if let Some(feed) = model.listing_mut(list).feeds.get_mut(&Part::Details) {
+        feed.asked = None;
+    }
     model.browse.page = Some(Page { list, id, top: 0 });
     navigation::go(model, View::Page);
 }
@@ -171,27 +136,14 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
     let none = || format!("no row of {} under the cursor", list.name);
     let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(none);
     match does {
-        Does::Run(verb) => return ask(model, list, vec![Call::new(verb)]),
-        Does::One(_, call) => {
-            let call = call(row.as_ref().ok_or_else(none)?).ok_or(NO_NAME)?;
-            return ask(model, list, vec![call]);
+        Does::Run(verb) if model.view != View::Page && !model.listing(list).marks.is_empty() => {
+            return Err(format!("{verb} applies to all {}, not to marked ones (esc removes the marks)", list.name));
         }
-        Does::Each(_, call) => {
-            let calls: Option<Vec<Call>> = chosen(model, list).ok_or_else(none)?.iter().map(call).collect();
-            return ask(model, list, calls.ok_or(NO_NAME)?);
-        }
-        Does::Together(verb, calls) if model.listing(list).is_all_marked && model.view != View::Page => {
-            // If the key has two directions, the row under the cursor decides.
-            let verb = calls(row.as_slice()).first().map_or(verb, |call| call.verb);
-            let call = Call::new(verb).option(query_option(model)?);
-            return ask(model, list, vec![call]);
-        }
-        Does::Together(_, calls) => {
-            let calls = calls(&chosen(model, list).ok_or_else(none)?);
-            return ask(model, list, calls);
-        }
+        Does::Run(verb) => return commands::ask_words(model, &Vec::from_iter(verb.split(' '))),
+        Does::Apply(operation) => return commands::apply(model, operation),
         Does::Form(spec) => {
-            let row = if spec.edits { Some(row.as_ref().ok_or_else(none)?) } else { None };
+            let chosen = if spec.edits { Some(only("this form", &targets::rows(model)?)?.clone()) } else { None };
+            let row = chosen.as_ref();
             if let Some(why) = row.and_then(|row| row.given("not editable")) {
                 return Err(format!("this cannot be edited here: {why}"));
             }
@@ -231,28 +183,20 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
             navigation::go(model, View::Cluster);
         }
-        Does::Stop => return commands::stop(model, ActId(row.and_then(|row| row.id.parse().ok()).ok_or_else(none)?)),
+        Does::Remedy => {
+            let id = only("a remedy", &targets::rows(model)?)?.id.clone();
+            let problems = model.live.problems();
+            let finding = problems
+                .iter()
+                .find(|finding| lists::problems::row_id(finding) == id)
+                .ok_or("this problem has ended")?;
+            let command = finding.command().ok_or_else(|| format!("no command does this: {}", finding.remedy()))?;
+            return commands::ask_about_remedy(model, &command.words());
+        }
+        Does::Stop => {
+            let stop = |row: &Row| commands::stop(model, ActId(row.id.parse().map_err(|_| none())?));
+            return targets::rows(model)?.iter().map(stop).collect();
+        }
     }
     Ok(Vec::new())
-}
-
-/// Returns the marked rows, or else the one under the cursor.
-fn chosen(model: &Model, list: &List) -> Option<Vec<Row>> {
-    let marks = &model.listing(list).marks;
-    if model.view == View::Page || marks.is_empty() {
-        return Some(vec![model.row()?]);
-    }
-    Some(marks.values().cloned().collect())
-}
-
-/// Asks about calls, in the group that the list shows.
-fn ask(model: &mut Model, list: &List, calls: Vec<Call>) -> Result<Vec<Effect>, String> {
-    let mut all = Vec::new();
-    for mut call in calls {
-        if let Some(group) = feeds::group(model, list) {
-            call = call.option(format!("--group={}", group.0));
-        }
-        all.push(call.command(&model.verbs)?);
-    }
-    commands::ask(model, all, None)
 }

@@ -6,8 +6,9 @@ use raftdeck_shared::plain::escaped;
 pub(super) use ratatui::text::{Line, Span};
 use ratatui::{
     buffer::Buffer,
-    layout::Rect,
+    layout::{Position, Rect},
     style::Style,
+    symbols::border,
     widgets::{Block, Clear, Padding, Widget as _},
 };
 
@@ -99,10 +100,31 @@ impl<'a> Canvas<'a> {
 
     /// Draws a text from a column on, over what is there.
     pub(super) fn text_at(&mut self, column: usize, row: usize, tone: Tone, text: &str) {
+        self.overlay(column, row, self.skin.span(tone, text).into());
+    }
+
+    /// As [`Canvas::text_at`], for a line of several tones.
+    pub(super) fn overlay(&mut self, column: usize, row: usize, mut line: Line<'_>) {
         let column = (column as u16).min(self.area.width);
         let area = Rect { x: self.area.x + column, width: self.area.width - column, ..self.area };
-        let style = Style::reset().patch(self.skin.style(tone));
-        self.part(area).line(row, Span::styled(text, style));
+        line.iter_mut().for_each(|span| span.style = Style::reset().patch(span.style));
+        self.part(area).line(row, line);
+    }
+
+    /// Draws one character at a position of the screen.
+    pub(super) fn cell(&mut self, position: Position, tone: Tone, character: char) {
+        if self.area.contains(position) {
+            self.buf[position].set_char(character).set_style(self.skin.style(tone));
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        Clear.render(self.area, self.buf);
+    }
+
+    /// Draws a frame without a title.
+    pub(super) fn border(&mut self, set: border::Set<'_>, tone: Tone) {
+        Block::bordered().border_set(set).border_style(self.skin.style(tone)).render(self.area, self.buf);
     }
 
     pub(super) fn lines<'l>(&mut self, lines: impl IntoIterator<Item = Line<'l>>) {

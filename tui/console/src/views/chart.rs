@@ -18,7 +18,7 @@ use raftdeck_shared::{
 
 use super::{
     canvas::{Canvas, Line},
-    nodes::mark,
+    node_state::mark,
 };
 use crate::{
     model::Model,
@@ -103,7 +103,13 @@ impl<'a> Chart<'a> {
         let nodes = self.nodes.iter().map(|node| {
             let (mark, tone) = mark(model, overview, node).unwrap_or(("", Tone::Title));
             let term = node.last_status().map_or(String::new(), |s| Term(s.term).to_string());
-            skin.span(tone, centred(&format!("{}{mark} {term}", node.name)))
+            skin.span(
+                tone,
+                centred(&format!(
+                    "{}{mark} {term}",
+                    model.shown().short_name(&node.name, self.wide.saturating_sub(term.len() + 3).max(3))
+                )),
+            )
         });
         let clients = if self.clients > 0 { centred("clients") } else { String::new() };
         Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(STAMP) + &clients)).chain(nodes))

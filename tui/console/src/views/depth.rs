@@ -31,9 +31,10 @@ struct Graph {
     label: fn(u64) -> String,
 }
 
-const GRAPHS: [Graph; 3] = [
+const GRAPHS: [Graph; 4] = [
     Graph { title: "Waiting jobs", metric: Metric::Depth, unit: 10, label: count },
     Graph { title: "Finished jobs/s", metric: Metric::FinishedPerMinute, unit: 60, label: |value| count(value / 60) },
+    Graph { title: "Discarded/min", metric: Metric::DiscardedPerMinute, unit: 5, label: count },
     Graph { title: "Commit p99", metric: Metric::CommitP99Us, unit: 1000, label: span_us },
 ];
 
@@ -63,10 +64,17 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let rows = canvas.height() / 5;
     let area = Rect { height: rows as u16 + 3, ..canvas.area };
     // Without a journal, as in a recording, only the waiting jobs are known.
-    let known = if model.shown().figures.is_empty() { 1 } else { GRAPHS.len() };
-    let shown = (canvas.width() / WIDTH_MIN).clamp(1, known);
+    let mut graphs =
+        Vec::from_iter(GRAPHS.iter().take(if model.shown().figures.is_empty() { 1 } else { GRAPHS.len() }));
+    // Failures take the place of another graph only if there are some.
+    if model.shown().series(Metric::DiscardedPerMinute, model.range.ms, 1)[0].unwrap_or(0) == 0 {
+        graphs.retain(|graph| graph.metric != Metric::DiscardedPerMinute);
+    } else {
+        graphs.swap(1, 2);
+    }
+    let shown = (canvas.width() / WIDTH_MIN).clamp(1, graphs.len());
     let parts = Layout::horizontal(vec![Constraint::Fill(1); shown]).split(area);
-    for (graph, part) in GRAPHS.iter().zip(parts.iter()) {
+    for (graph, part) in graphs.into_iter().zip(parts.iter()) {
         draw_one(model, graph, rows, canvas.part(*part).with_frames(Tone::Dim, Tone::Title));
     }
     area.height.into()

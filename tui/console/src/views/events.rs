@@ -1,5 +1,7 @@
 //! The events, the newest at the bottom, and below them the laws that are checked all the time.
 
+use raftdeck_shared::wire::Role;
+
 use super::{
     canvas::{Canvas, Line, Span, labelled},
     in_group,
@@ -10,11 +12,17 @@ use crate::{
         text::{count, fit},
         theme::Tone,
     },
-    world::{events::shown, figures::DAY_MS},
+    world::{
+        events::{Line as Event, Stamp, shown},
+        figures::DAY_MS,
+    },
 };
 
 /// The least height at which the checks are shown while no law is broken.
-const CHECKS_FROM: usize = 9;
+const CHECKS_FROM: usize = 11;
+
+/// The least width at which the checks say how much they have compared.
+const CHECKS_WIDTH: usize = 70;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
@@ -40,23 +48,32 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             match (world.live(), &model.source) {
                 (0, _) if world.refusal().is_some() => " the nodes refuse these credentials",
                 (0, _) => " no node answers yet, retrying; `raftdeck up` starts a local cluster",
-                (_, Source::Cluster) if model.allows(Action::Cut) => {
+                (_, Source::Cluster) if model.allows(Action::OnNodes(crate::lists::nodes::CUT)) => {
                     " no events yet: K kills a node, x cuts links, s submits a job"
                 }
                 _ => " no events yet",
             },
         );
     }
+    let lines_of = |event: &Event| {
+        let stamp = skin.span(Tone::Dim, format!("{:<12} ", time_of(model, event.stamp.at_ms)));
+        labelled(stamp, &skin.span(event.tone, &event.text), width)
+    };
+    // The last election keeps the first row, however much follows it.
+    let won = world.events.rare().rfind(|o| o.new_role() == Some(Role::Leader)).map(|o| Stamp::of(o));
+    let mut pinned =
+        events.iter().rfind(|event| Some(event.stamp) == won).filter(|_| model.reading.is_none() && rows > 1);
     // From the newest event upwards. If a long event fits only in part, its start is shown.
     let mut lines: Vec<Line<'_>> = Vec::new();
     for event in events[..end].iter().rev() {
-        if lines.len() >= rows {
+        pinned.take_if(|pinned| pinned.stamp == event.stamp);
+        let room = rows - lines.len() - usize::from(pinned.is_some());
+        if room == 0 {
             break;
         }
-        let stamp = skin.span(Tone::Dim, format!("{:<12} ", time_of(model, event.stamp.at_ms)));
-        let room = rows - lines.len();
-        lines.extend(labelled(stamp, &skin.span(event.tone, &event.text), width).into_iter().take(room).rev());
+        lines.extend(lines_of(event).into_iter().take(room).rev());
     }
+    lines.extend(pinned.and_then(|event| lines_of(event).into_iter().next()));
     canvas.lines(lines.into_iter().rev());
     canvas.below(rows).lines(checks);
 }
@@ -85,6 +102,15 @@ fn checks(model: &Model, width: usize) -> Vec<Line<'static>> {
     let line = |label, checks: [[Span<'static>; 2]; 2]| {
         Line::from_iter(std::iter::once(skin.span(Tone::Dim, label)).chain(checks.into_iter().flatten()))
     };
+    if width < CHECKS_WIDTH {
+        return vec![
+            line(
+                "checks ",
+                [check(terms, "one leader".into()), check(checks.commits_compared, "commit never falls".into())],
+            ),
+            line("       ", [check(states, "same state".into()), check(entries, "committed logs agree".into())]),
+        ];
+    }
     vec![
         line(
             "checks ",

@@ -2,6 +2,7 @@
 
 use super::canvas::{Canvas, Line, Span, edited};
 use crate::{
+    lists::nodes::TIMEOUT,
     model::{
         Dialog, Hit, Model, Source,
         bindings::{Action, Place, When},
@@ -33,6 +34,9 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
         }
         (None, None, None) => return,
     };
+    // The stage shows a success itself, and a second row would cover the job that it follows.
+    let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_stage();
+    let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
     let rows = fold(text.trim(), canvas.width().saturating_sub(4));
     let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
     let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
@@ -41,30 +45,29 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Draws the views, and the line of the scenario that runs. A narrow screen has shorter names, and then only the keys of some.
+/// Draws the views, and the line of the scenario that runs. A narrow screen has shorter names, and then leaves some views out.
 pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
     let open = if model.view == View::Page { model.list().map_or(View::Page, View::of) } else { model.view };
     let views =
         View::ALL.into_iter().filter(|view| *view != View::Placement || model.shown().has_groups() || *view == open);
-    // The pane of problems names the key of their view.
-    let views = views.filter(|view| *view != View::Problems || *view == open || canvas.area.width >= super::WIDTH_WIDE);
     let mut tabs = Vec::from_iter(views.map(|view| (view, model.keys.label(view.name()), view.label())));
-    let total = |tabs: &[(View, String, &str)]| {
-        tabs.iter().map(|(_, key, name)| width(key) + name.len() + 1 + usize::from(!name.is_empty())).sum::<usize>()
-    };
+    let total =
+        |tabs: &[(View, String, &str)]| tabs.iter().map(|(_, key, name)| width(key) + name.len() + 2).sum::<usize>();
     let gap = if total(&tabs) + tabs.len() > canvas.width() { "" } else { " " };
-    let shorter = [(View::Messages, "msgs"), (View::Election, "votes"), (View::Placement, "")].into_iter();
-    for (short, name) in shorter.chain(View::ALL.into_iter().rev().map(|view| (view, ""))) {
+    for (short, name) in [(View::Messages, "msgs"), (View::Election, "votes")] {
         if total(&tabs) > canvas.width() {
-            tabs.iter_mut()
-                .filter(|(view, ..)| *view == short && (*view != open || !name.is_empty()))
-                .for_each(|tab| tab.2 = name);
+            tabs.iter_mut().filter(|(view, ..)| *view == short).for_each(|tab| tab.2 = name);
+        }
+    }
+    for hidden in [View::Placement, View::Log, View::Keys, View::Messages, View::Flow, View::Admin, View::Faults] {
+        if total(&tabs) > canvas.width() && hidden != open {
+            tabs.retain(|(view, ..)| *view != hidden);
         }
     }
     let mut line = Line::default();
     for (view, key, name) in tabs {
         let start = line.width();
-        line.push_span(model.skin.span(Tone::Key, format!(" {key}{}", if name.is_empty() { "" } else { " " })));
+        line.push_span(model.skin.span(Tone::Key, format!(" {key} ")));
         line.extend([model.skin.span(if view == open { Tone::Cursor } else { Tone::Plain }, name), Span::raw(gap)]);
         canvas.hit(0, start..line.width(), Hit::Action(Action::Go(view)));
     }
@@ -76,7 +79,8 @@ pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
     canvas.line(0, line);
 }
 
-/// Draws the keys, or the filter that is being typed. If not all keys fit, the last three (command, help, quit) are kept.
+/// Draws the keys, or the filter that is being typed. If not all keys fit, the last three (command, help, quit) are kept,
+/// and in a list those that open and filter.
 pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {
@@ -107,6 +111,7 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
     let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
         _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),
+        marked if listing.is_some_and(|listing| listing.marking.is_some()) => format!(" marking: {marked} so far "),
         0 => String::new(),
         marked => format!(" {marked} marked "),
     };
@@ -114,8 +119,11 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     // A key has a space before its word, and two spaces separate it from the next key.
     let total =
         |keys: &[(String, &str)]| -> usize { keys.iter().map(|(label, word)| width(label) + word.len() + 3).sum() };
-    while keys.len() > 3 && total(&keys) > room + 1 {
-        keys.remove(keys.len() - 4);
+    let basic: &[&str] = if When::Lists.holds(place) { &["open", "filter"] } else { &[] };
+    while total(&keys) > room + 1
+        && let Some(last) = keys[..keys.len().saturating_sub(3)].iter().rposition(|(_, word)| !basic.contains(word))
+    {
+        keys.remove(last);
     }
     let mut line = Line::from(skin.span(Tone::You, marked));
     for (label, word) in keys {
@@ -131,6 +139,11 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
 fn has_effect(model: &Model, action: Action, place: Place) -> bool {
     let is_list = When::Lists.holds(place);
     match action {
+        Action::Mark | Action::Open | Action::Filter | Action::NextPane | Action::Zoom
+            if place.view == View::Cluster && model.is_stage() =>
+        {
+            false
+        }
         Action::Mark => When::Node.holds(place) || place.list.is_some_and(|list| is_list && !list.actions.is_empty()),
         Action::Open => is_list || matches!(place.view, View::Cluster | View::Messages),
         Action::Filter => model.filtered().is_some(),
@@ -142,6 +155,9 @@ fn has_effect(model: &Model, action: Action, place: Place) -> bool {
                     (Action::Heal, View::Faults) | (Action::Form(_), View::Jobs | View::Queues)
                 )
         }
+        // Beside the actions of a list, this would read as a pause of the row.
+        Action::Pause => place.list.is_none(),
+        Action::OnNodes(operation) if operation == TIMEOUT => model.is_stage(),
         Action::Back | Action::Copy => place.view == View::Page,
         _ => true,
     }
@@ -162,15 +178,20 @@ fn time(model: &Model) -> Vec<(String, &'static str)> {
         Source::Simulation(run) if run.ending.is_none() && model.shown().now.run_ms >= run.upto_ms => "run on",
         Source::Simulation(_) => "newest",
     };
-    vec![
+    let mut keys = vec![
         (label("pause"), play),
-        (two("step-back", "step-on"), "100ms"),
+        (label("live"), end),
         (two("event-back", "event-on"), "event"),
         (two("jump-back", "jump-on"), "fault"),
+        (two("step-back", "step-on"), "100ms"),
         (two("slower", "faster"), "speed"),
-        (label("live"), end),
+        (label("slow-replay"), "replay"),
         (label("palette"), "command"),
         (label("help"), "help"),
         (label("quit"), "quit"),
-    ]
+    ];
+    if model.view == View::Cluster && model.is_stage() {
+        keys.insert(2, (label("message"), "message"));
+    }
+    keys
 }

@@ -1,13 +1,13 @@
 //! The groups, the worst first: a row for each group or, if there are many, a character for each in the row of each node.
 
 use raftdeck_control::cluster::groups::{Group, State};
+use raftdeck_control::read::groups::tone;
 
 use super::{
     canvas::{Canvas, Line, Span},
     is_lit,
 };
 use crate::{
-    lists::groups::tone,
     model::{Hit, Model, view::Pane},
     style::{
         text::{count, fit, width},
@@ -100,7 +100,10 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     // Without a column for each node, a row names its replicas.
     let has_columns = cell > names;
     let name = |node: &&Node| {
-        skin.span(if is_lit(model, node) { Tone::Cursor } else { Tone::Title }, fit(&node.name, cell, true))
+        skin.span(
+            if is_lit(model, node) { Tone::Cursor } else { Tone::Title },
+            fit(&model.shown().short_name(&node.name, names), cell, true),
+        )
     };
     let head = if has_columns {
         nodes.iter().map(name).collect()
@@ -133,7 +136,9 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
             row.extend(marks.map(|(_, (mark, tone))| skin.span(tone, fit(mark, cell, true))));
         } else {
             let used = marks.filter(|(node, _)| node.id.is_some_and(|id| group.uses(id)));
-            let names: String = used.map(|(node, (mark, _))| format!(" {mark} {:<names$} ", node.name)).collect();
+            let names: String = used
+                .map(|(node, (mark, _))| format!(" {mark} {:<names$} ", model.shown().short_name(&node.name, names)))
+                .collect();
             row.push(Span::raw(fit(&names, room, false)));
         }
         let share = group.network.strongest().len();
@@ -178,7 +183,7 @@ fn compact(model: &Model, groups: &[Group], nodes: &[&Node], names: usize) -> Ve
             let (mark, tone) = replica(model, group, node);
             skin.span(tone, mark)
         };
-        line(&node.name, &mark, format!("{has:>4}{leads:>6}"))
+        line(&model.shown().short_name(&node.name, names), &mark, format!("{has:>4}{leads:>6}"))
     });
     head.into_iter().chain(rows).collect()
 }

@@ -1,5 +1,5 @@
 //! The header: the cluster, its user, its leader, the quorum, the jobs, and what time is shown. Except on a wide screen it has two
-//! lines. If they are too short, it first uses fewer words, and then leaves out parts by their weight.
+//! lines. A narrow screen has fewer words, and parts that do not fit are left out by their weight.
 
 use raftdeck_control::{
     cluster::{
@@ -29,7 +29,12 @@ use crate::{
 const WIDTH_ONE_LINE: u16 = 190;
 const HEIGHT_TWO_LINES: u16 = 20;
 
-/// A part of this weight or more is left out before the words are shortened.
+const NAME_CELLS_MAX: usize = 16;
+
+/// The least widths at which a header of one line, and one of two, has all its words.
+const WIDTH_WORDY: [usize; 2] = [190, 110];
+
+/// A part of this weight or more is left out first.
 const EXTRA: u8 = 7;
 
 /// A part of this weight or more goes to the second line, if there is one.
@@ -39,7 +44,12 @@ const SECOND: u8 = 3;
 type Part = (u8, Line<'static>);
 
 pub(super) fn height(model: &Model, screen: Rect) -> u16 {
-    if screen.width >= WIDTH_ONE_LINE || screen.height < HEIGHT_TWO_LINES || model.lesson.is_some() { 1 } else { 2 }
+    if screen.width >= WIDTH_ONE_LINE || screen.height < HEIGHT_TWO_LINES || model.lesson.is_some() || model.is_stage()
+    {
+        1
+    } else {
+        2
+    }
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
@@ -50,27 +60,24 @@ pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Findin
         1 => vec![Line::from([state.spans, time.spans].concat())],
         _ => vec![state, time],
     };
-    let lay_out = |brief: bool| {
-        let (mut left, mut lines, mut fits) =
-            (parts(model, overview, findings, brief).into_iter().enumerate().collect::<Vec<_>>(), Vec::new(), true);
-        for (row, end) in ends.iter().enumerate() {
-            let is_last = row + 1 == ends.len();
-            let (mut line, mut rest): (Vec<_>, Vec<_>) =
-                left.into_iter().partition(|(_, (weight, _))| is_last || *weight < SECOND);
-            let room = canvas.width().saturating_sub(end.width() + 2) + bar.width();
-            while line.iter().map(|(_, (_, part))| part.width() + bar.width()).sum::<usize>() > room {
-                let heaviest = (0..line.len()).max_by_key(|at| line[*at].1.0).filter(|at| line[*at].1.0 > 0);
-                fits &= heaviest.is_some_and(|at| line[at].1.0 >= EXTRA);
-                let Some(heaviest) = heaviest else { break };
-                rest.push(line.remove(heaviest));
-            }
-            rest.sort_by_key(|(place, _)| *place);
-            lines.push(Vec::from_iter(line.into_iter().map(|(_, (_, part))| part.spans)).join(&bar));
-            left = rest;
+    // The wording follows from the width alone, so that it does not change with the numbers.
+    let brief = canvas.width() < WIDTH_WORDY[ends.len() - 1];
+    let mut left = Vec::from_iter(parts(model, overview, findings, brief).into_iter().enumerate());
+    let mut lines = Vec::new();
+    for (row, end) in ends.iter().enumerate() {
+        let is_last = row + 1 == ends.len();
+        let (mut line, mut rest): (Vec<_>, Vec<_>) =
+            left.into_iter().partition(|(_, (weight, _))| is_last || *weight < SECOND);
+        let room = canvas.width().saturating_sub(end.width() + 2) + bar.width();
+        while line.iter().map(|(_, (_, part))| part.width() + bar.width()).sum::<usize>() > room {
+            let heaviest = (0..line.len()).max_by_key(|at| line[*at].1.0).filter(|at| line[*at].1.0 > 0);
+            let Some(heaviest) = heaviest else { break };
+            rest.push(line.remove(heaviest));
         }
-        Some(lines).filter(|_| fits || brief)
-    };
-    let lines = lay_out(false).or_else(|| lay_out(true)).unwrap_or_default();
+        rest.sort_by_key(|(place, _)| *place);
+        lines.push(Vec::from_iter(line.into_iter().map(|(_, (_, part))| part.spans)).join(&bar));
+        left = rest;
+    }
     for (row, (line, end)) in lines.into_iter().zip(ends).enumerate() {
         canvas.line(row, [vec![Span::raw(" ")], line].concat());
         canvas.line(row, end.right_aligned());
@@ -88,7 +95,7 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     };
     let mut parts = vec![part(0, Tone::Title, fit(&title, width(&title).min(if brief { 20 } else { 40 }), false))];
     parts.extend(model.user.as_ref().map(|(user, roles)| {
-        part(3, Tone::You, format!("{user} ({})", raftdeck_control::text::users::role_list(roles)))
+        part(3, Tone::You, format!("{user} ({})", raftdeck_control::read::users::role_list(roles)))
     }));
     parts.extend(model.read_only.then(|| part(3, Tone::You, "read-only".into())));
     if let Some(why) = world.refusal() {
@@ -104,6 +111,11 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         parts.push(part(1, Tone::Warn, format!("waiting for {first}{others}")));
         return parts;
     }
+    // The stage names its problems above the picture, and needs the room for the leader and the queue depth.
+    let findings = findings.filter(|_| !(brief && model.is_stage()));
+    if model.is_stage() && model.context.is_none() {
+        parts[0].0 = SECOND;
+    }
     match findings {
         None => {}
         Some([]) => parts.push(part(2, Tone::Good, "no problems".into())),
@@ -115,7 +127,14 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     let (mut leads, more) = match leader {
         Some(node) => {
             let reaches = if brief { String::new() } else { format!(" reaches {have} of {of}") };
-            (part(1, Tone::Good, format!("leader {} {}", node.name, overview.term)), reaches)
+            (
+                part(
+                    1,
+                    Tone::Good,
+                    format!("leader {} {}", world.short_name(&node.name, NAME_CELLS_MAX), overview.term),
+                ),
+                reaches,
+            )
         }
         None => {
             let lost = world.leadership.lost.map(|lost| span_ms(world.now.run_ms.saturating_sub(lost.run_ms)));
@@ -127,6 +146,7 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     // A cluster of one or two nodes never has a vote to spare.
     let no_spare = if have < of { Tone::Warn } else { Tone::Plain };
     let quorum = match overview.network.has_quorum() {
+        true if overview.is_stalled => part(1, Tone::Bad, "NO COMMITS".into()),
         true if !overview.network.has_spare_vote() && brief => part(2, no_spare, format!("{have}/{of} no spare")),
         true if !overview.network.has_spare_vote() => part(2, no_spare, "quorum, no vote to spare".into()),
         true if brief => part(2, Tone::Good, format!("{have}/{of} quorum OK")),
@@ -142,10 +162,11 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     }
     let jobs = &overview.jobs;
     let (graph, _) = depth::graph(model, if brief { 8 } else { 20 }, 1);
-    let waiting = Span::raw(format!("{} waiting ", count(jobs.count(JobState::Available))));
+    let graph = if model.is_stage() { String::new() } else { format!(" {}", graph.concat()) };
+    let waiting = Span::raw(format!("{} waiting", count(jobs.count(JobState::Available))));
     // The first line of two is about health, and the second about work.
     let weight = if findings.is_some() { SECOND } else { 0 };
-    parts.push((weight, Line::from(vec![waiting, model.skin.span(Tone::Focus, graph.concat())])));
+    parts.push((weight, Line::from(vec![waiting, model.skin.span(Tone::Focus, graph)])));
     if !overview.network.voters.outgoing.is_empty() {
         parts.push(part(4, Tone::Warn, if brief { "members" } else { "members change" }.into()));
     }
@@ -157,7 +178,9 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     if let Some(throughput) = world.throughput.jobs_per_s(world.now.run_ms) {
         parts.push(part(6, Tone::Plain, format!("{}{}", count(throughput), if brief { "/s" } else { " job/s" })));
     }
-    if let Some(latency) = leader.and_then(|node| node.last_status()?.commit_latency) {
+    if let Some(latency) =
+        leader.and_then(|node| node.last_status()?.commit_latency).filter(|_| !world.is_slow_motion())
+    {
         let (p50, p99) = (span_us(latency.p50_us), span_us(latency.p99_us));
         let text = if brief { format!("p99 {p99}") } else { format!("commit p50 {p50} p99 {p99}") };
         // One slow commit is no trouble, unless there is a problem or a lesson points at it.
@@ -176,7 +199,11 @@ fn state(model: &Model) -> (Line<'static>, Line<'static>) {
     let glyphs = &model.skin.glyphs;
     let (tone, text, at) = if let Some(playback) = &model.playback {
         let mark = if playback.playing || model.goal().is_some() { glyphs.right } else { glyphs.paused };
-        let speed = if playback.playing { format!(" {}", playback.speed()) } else { String::new() };
+        let speed = match (playback.playing, playback.is_replaying()) {
+            (true, true) => " slowly".to_owned(),
+            (true, false) => format!(" {}", playback.speed()),
+            (false, _) => String::new(),
+        };
         let text = match &model.source {
             Source::Cluster => format!("{mark} PAST{speed} {}", model.skin.zone.stamp(playback.shown_ms())),
             Source::Recording => format!("{mark} REPLAY{speed} {}", model.skin.zone.stamp(playback.shown_ms())),

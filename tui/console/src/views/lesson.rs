@@ -1,12 +1,6 @@
 //! The pane of a lesson, below the views: one text at a time, in plain words.
 
-use ratatui::layout::{Constraint::Length, Rect};
-
-use super::{
-    FILL,
-    canvas::{Canvas, Line, Span, labelled},
-    rows,
-};
+use super::canvas::{Canvas, Line, Span, labelled};
 use crate::{
     model::{
         Model,
@@ -18,12 +12,16 @@ use crate::{
 /// Fewest lines of text, so that the views above keep their size from page to page.
 const LINES_MIN: usize = 4;
 
-/// Draws the lesson, if there is one, and returns the area that is left for the views.
-pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> Rect {
-    let Some(lesson) = &model.lesson else { return canvas.area };
+/// The rows of the lesson with its borders; 0 without one.
+pub(super) fn height(model: &Model, width: u16) -> u16 {
+    let Some(lesson) = &model.lesson else { return 0 };
+    let lines = lines(model, lesson, usize::from(width).saturating_sub(4)).len();
+    u16::try_from(lines.max(if lesson.is_free { 1 } else { LINES_MIN }) + 2).unwrap_or(u16::MAX)
+}
+
+pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
+    let Some(lesson) = &model.lesson else { return };
     let lines = lines(model, lesson, canvas.width().saturating_sub(4));
-    let height = lines.len().max(if lesson.is_free { 1 } else { LINES_MIN }) + 2;
-    let [views, pane] = rows(canvas.area, [FILL, Length(u16::try_from(height).unwrap_or(u16::MAX))]);
     let step = lesson.step().min(lesson.steps.len());
     let title = format!("{}  step {step} of {}: {}", lesson.title, lesson.steps.len(), lesson.steps[step - 1]);
     let script = Some(model.shown().script.as_str()).filter(|script| !script.is_empty()).unwrap_or("the nodes start");
@@ -32,13 +30,13 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> Rect {
         (false, true) => "event by event".into(),
         (false, false) => String::new(),
     };
-    let mut part = canvas.part(pane).with_frames(Tone::You, Tone::Title);
+    let mut part = canvas.with_frames(Tone::You, Tone::Title);
     part.frame(&title, Tone::You, &state).lines(lines.into_iter().map(|line| {
         let mut spans = vec![Span::raw(" ")];
         spans.extend(line.spans);
         Line::from(spans)
     }));
-    views
+    part.join_to_frame_above();
 }
 
 fn lines(model: &Model, lesson: &Progress, room: usize) -> Vec<Line<'static>> {

@@ -22,12 +22,6 @@ use crate::{
 /// Cells of a column with its space.
 const COLUMN: usize = 7;
 
-/// Returns the width at which all nodes of a small cluster are shown.
-pub(super) fn width(model: &Model) -> u16 {
-    let wanted = label(model) + model.shown().nodes.len() * COLUMN + 4;
-    wanted.clamp(46, 120) as u16
-}
-
 fn label(model: &Model) -> usize {
     model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
 }
@@ -51,7 +45,11 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canv
     nodes.iter().enumerate().for_each(|(at, (slot, _))| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(*slot)));
     canvas.below(1).lines(nodes.into_iter().map(|(slot, node)| {
         let is_chosen = slot.0 == model.cursor && model.focus == Pane::Links;
-        let name = format!("{}{}", if is_chosen { skin.glyphs.cursor } else { " " }, fit(&node.name, label - 1, false));
+        let name = format!(
+            "{}{}",
+            if is_chosen { skin.glyphs.cursor } else { " " },
+            fit(&model.shown().short_name(&node.name, label - 1), label - 1, false)
+        );
         let links = peers.iter().map(|peer| link(model, overview, node, peer));
         let links = links.map(|(text, tone)| skin.span(tone, fit(&text, COLUMN - 1, true) + " "));
         let tone = if is_lit(model, node) { Tone::Cursor } else { Tone::Title };
@@ -68,7 +66,9 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canv
     canvas.below(end).lines(legend);
     if has_votes {
         let votes = newest_votes(model, &peers, (label, COLUMN), width);
-        canvas.below(rows + 2).lines(votes.into_iter().take(end.saturating_sub(rows + 3)));
+        // A title without a row of votes is of no use.
+        let room = Some(end.saturating_sub(rows + 3)).filter(|room| *room > 1).unwrap_or(0);
+        canvas.below(rows + 2).lines(votes.into_iter().take(room));
     }
 }
 

@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 
 use super::{
     canvas::{Canvas, Line, Span, window},
-    depth, in_group,
+    depth, details, in_group,
 };
 use crate::{
     lists::{
@@ -19,7 +19,7 @@ use crate::{
         view::View,
     },
     style::{
-        text::{clean, fit, width},
+        text::{clean, fit, fit_name, width},
         theme::Tone,
     },
 };
@@ -34,20 +34,25 @@ const MEASURED_MAX: usize = 200;
 /// The width from which the row under the cursor has its details beside the lists.
 const WIDTH_DETAILS: u16 = 160;
 
+/// Details below the lists need so many rows, with their title.
+const DETAILS_ROWS_MIN: usize = 3;
+
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let mut area = canvas.area;
+    let mut selected = model.list().zip(model.row());
     if area.width >= WIDTH_DETAILS
         && !model.zoom
-        && let Some(row) = model.row()
+        && let Some((list, row)) = selected.take()
     {
         let width = area.width / 3;
         area.width -= width;
-        super::page::beside(model, &row, canvas.part(Rect { x: area.right(), width, ..area }));
+        details::draw(model, list, &row, canvas.part(Rect { x: area.right(), width, ..area }));
     }
-    lists(model, canvas.part(area));
+    lists(model, selected, canvas.part(area));
 }
 
-fn lists(model: &Model, mut canvas: Canvas<'_>) {
+/// The rows that the lists leave free show the details of the `selected` row.
+fn lists(model: &Model, selected: Option<(&List, Row)>, mut canvas: Canvas<'_>) {
     let (shown, focus) = (model.lists_shown(), model.list());
     let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
     if model.view.lists().count() > shown.len() {
@@ -60,7 +65,17 @@ fn lists(model: &Model, mut canvas: Canvas<'_>) {
             .iter()
             .map(|(list, listed)| 1 + notes(model, list, listed).len() + listed.len() + usize::from(listed.len() > 0)),
     );
-    let (mut heights, mut left) = (vec![1; lists.len()], canvas.height().saturating_sub(top + 1 + lists.len()));
+    let room = canvas.height().saturating_sub(top + 1);
+    let free = room.saturating_sub(wanted.iter().sum());
+    let below = match &selected {
+        // A long list leaves a third to details that its columns lack, unless it is enlarged.
+        Some((list, _)) if !list.details.is_empty() && !model.zoom => free.max(room / 3),
+        Some(_) => free,
+        None => 0,
+    };
+    let below = if below < DETAILS_ROWS_MIN { 0 } else { below };
+    let mut heights = vec![1; lists.len()];
+    let mut left = room.saturating_sub(below + lists.len());
     while left > 0 {
         let needy = (0..lists.len()).filter(|at| heights[*at] < wanted[*at]);
         let share = |at: &usize| if Some(lists[*at].0) == focus { heights[*at] } else { 2 * heights[*at].max(2) - 3 };
@@ -78,6 +93,12 @@ fn lists(model: &Model, mut canvas: Canvas<'_>) {
             part.join_to_frame_above();
         }
         top += height;
+    }
+    if let Some((list, row)) = selected
+        && below > 0
+    {
+        details::draw(model, list, &row, canvas.below(top));
+        canvas.below(top).with_frames(Tone::Dim, Tone::Title).join_to_frame_above();
     }
 }
 
@@ -182,7 +203,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
         Some(clean(&listed.table.state)),
     ];
     let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
-    let mut canvas = canvas.frame(&title(model, list, list.title.unwrap_or(list.name)), Tone::Dim, &state);
+    let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
     let (above, room) = (
         notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
         canvas.width().saturating_sub(1),
@@ -197,17 +218,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
     if listed.len() == 0 {
         return canvas.text(0, Tone::Dim, &format!(" {empty}"));
     }
-    let (zone, now_ms) = (model.skin.zone, model.shown().now.unix_ms);
-    let preview = listed
-        .get(listed.cursor)
-        .and_then(|row| row.get(list.preview))
-        .map(|(value, _)| value.whole(zone, now_ms))
-        .unwrap_or_default();
-    let below = if preview.is_empty() { 0 } else { (preview.len() + 1).min(canvas.height() / 3) };
-    let tones = [Tone::Dim].into_iter().chain(std::iter::repeat(Tone::Plain));
-    let lines = tones.zip(preview.iter()).map(|(tone, text)| model.skin.span(tone, format!("  {text}")).into());
-    canvas.below(canvas.height() + 1 - below).lines(lines);
-    table(model, list, listed, is_focused, canvas.above(below));
+    table(model, list, listed, is_focused, canvas);
 }
 
 /// A column that is shown.
@@ -245,6 +256,10 @@ fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, 
     canvas.line(0, head);
     let mut canvas = canvas.below(has_head.into());
     let start = window(listed.len(), canvas.height(), listed.cursor);
+    let texts = |column: &Column| {
+        Vec::from_iter(listed.rows().skip(start).take(canvas.height()).map(|row| cell(row, column.at).0))
+    };
+    let neighbours = Vec::from_iter(columns.iter().map(texts));
     for (line, row) in listed.rows().skip(start).take(canvas.height()).enumerate() {
         let is_chosen = is_focused && start + line == listed.cursor;
         let is_marked = listing.is_all_marked || listing.marks.contains_key(&row.id);
@@ -252,9 +267,9 @@ fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, 
             Span::raw(if is_chosen { skin.glyphs.cursor } else { " " }),
             skin.span(Tone::You, if is_marked { skin.glyphs.marked } else { " " }),
         ];
-        let cells = columns.iter().flat_map(|column| {
+        let cells = columns.iter().zip(&neighbours).flat_map(|(column, neighbours)| {
             let (text, tone) = cell(row, column.at);
-            [skin.span(tone, fit(&text, column.width, column.is_number)), Span::raw(gap)]
+            [skin.span(tone, fit_name(&text, neighbours, column.width, column.is_number)), Span::raw(gap)]
         });
         canvas.line(line, Line::from_iter(marks.into_iter().chain(cells)));
         canvas.hit(line, 0..usize::MAX, Hit::Row(list, row.id.clone()));

@@ -15,6 +15,13 @@ pub(super) enum Column {
     Fold(Index),
 }
 
+impl Column {
+    pub(super) fn index(self) -> Index {
+        let (Column::Entry(index) | Column::Fold(index)) = self;
+        index
+    }
+}
+
 /// Returns the newest entries up to `last`.
 pub(super) fn newest(last: u64, room: usize) -> Vec<Column> {
     let first = last.saturating_sub((room as u64).saturating_sub(1)).max(1);
@@ -45,7 +52,7 @@ pub(super) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     columns.reverse();
     // There are too many runs: the middle is left out.
     if columns.len() > room {
-        let kept = room / 3;
+        let kept = room * 2 / 5;
         let rest = columns.len() - room.saturating_sub(kept + 1);
         if let Some(Column::Entry(index) | Column::Fold(index)) = columns.get(kept).copied() {
             columns.splice(kept..rest, [Column::Fold(index)]);

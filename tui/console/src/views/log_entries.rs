@@ -3,18 +3,20 @@
 //! `[7]` is committed, `(7)` is only stored, `!6!` differs from the leader's entry at that index, ` . ` is missing. The
 //! number is the term, and so is the colour. `...` stands for more of the same. An entry that no status has shown stays blank.
 //!
-//! Where the logs agree, only the first entry of each term has its colour. One row stands for all if there is little room.
+//! As many entries as there is room for have a name: `[7 job 12]`. Where the logs agree, the dashboard draws one of them, and only
+//! the first entry of each term has its colour. With fewer rows than nodes, equal logs share a row.
 
 use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::diagnosis::Kind;
-use raftdeck_shared::ids::Index;
+use raftdeck_shared::{ids::Index, wire::Problem};
 
 use super::{
     canvas::{Canvas, Line, Span},
     in_group, is_lit,
     log_columns::{Column, folded, newest},
-    nodes::{listed, mark},
+    node_state::mark,
+    nodes::listed,
 };
 use crate::{
     model::{Hit, Model, view::Pane},
@@ -22,17 +24,38 @@ use crate::{
         text::{fit, width},
         theme::Tone,
     },
-    world::{World, node::Node, overview::Overview, status::Status},
+    world::{
+        World,
+        entries::{EntryId, Fate},
+        fact::Slot,
+        fault,
+        node::Node,
+        overview::Overview,
+        status::Status,
+    },
 };
+
+/// What "Logs agree" and the border take beside the state of a job.
+const LONG_TITLE_CELLS: usize = 18;
 
 /// Cells of an entry without its term: two brackets and a space.
 const BRACKETS: usize = 3;
 
 /// Empty places at the right while the newest entries are followed.
-const AHEAD: u64 = 2;
+const AHEAD: u64 = 1;
+
+/// Cells of the name of an entry, on a narrow screen and on a wide one.
+const NAME_CELLS: usize = 7;
+const NAME_CELLS_WIDE: usize = 10;
+
+/// Names leave so many cells to the entries themselves: enough to show where logs part, and how they end.
+const UNNAMED_CELLS_MIN: usize = 40;
+
+/// Cells for the names of nodes that share a row.
+const SHARED_LABEL_CELLS: usize = 8;
 
 /// Entries before the place where the logs part.
-const BEFORE: u64 = 2;
+const BEFORE: u64 = 1;
 
 /// The ruler names every fourth index, and those beside a fold.
 const RULER: u64 = 4;
@@ -40,84 +63,211 @@ const RULER: u64 = 4;
 /// From this width on, the long legend fits beside the longest title.
 const LONG_LEGEND_WIDTH: usize = 112;
 
-pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    if canvas.height() < 3 {
-        return;
+/// The log of a node, and the nodes that have the same one.
+struct Row<'a> {
+    slot: Slot,
+    node: &'a Node,
+    same: Vec<&'a Node>,
+}
+
+/// A column with the cells of its term and of its name. Without a name, those are 0.
+#[derive(Clone, Copy)]
+struct Field {
+    column: Column,
+    digits: usize,
+    name_cells: usize,
+}
+
+impl Field {
+    /// With the space behind it.
+    fn cells(self) -> usize {
+        BRACKETS + self.digits + self.name_cells + usize::from(self.name_cells > 0)
     }
+}
+
+/// With `has_job_line`, the last row follows a job. Otherwise the title does, for a job of this console.
+pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
+    let Some(rows) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
     let (world, skin) = (model.shown(), &model.skin);
-    let last = world.last_index();
-    let (tone, state) = match model.log_held {
-        Some(held) => (Tone::You, format!("up to {held}, newest {last} (G)")),
-        None if canvas.width() < LONG_LEGEND_WIDTH => (Tone::Dim, "[7] committed (7) stored !6! conflict".into()),
-        None => {
-            let legend = "colour = term  [7] committed  (7) stored only  !6! conflicts with the leader";
-            (Tone::Dim, format!("{legend}  {} missing", skin.glyphs.missing))
+    let is_quiet = !model.is_stage() && agree(world, overview);
+    let has_ruler = rows > world.nodes.iter().filter(|node| world.has_replica(node)).count();
+    let has_ruler_in_border = model.is_stage() && !has_ruler && !world.has_groups();
+    let job = world.followed_job(overview, model.is_stage());
+    let (tone, state) = match (model.log_held, job.first()) {
+        _ if has_ruler_in_border => (Tone::Dim, String::new()),
+        (Some(held), _) => (Tone::You, format!("up to {held}, newest {} (G)", world.last_index())),
+        (None, Some((tone, _))) if !has_job_line => {
+            (*tone, Vec::from_iter(job.iter().map(|(_, text)| &**text)).join(" "))
         }
+        (None, _) => (Tone::Dim, legend(model, pane.width())),
     };
-    let is_quiet = model.lesson.is_none() && agree(world, overview);
-    let title = if is_quiet { "Logs agree" } else { Pane::Logs.title() };
-    let mut canvas = canvas.frame(&in_group(model, title), tone, &state);
-    let names = world.nodes.iter().map(|n| width(&n.name)).max().unwrap_or(2).clamp(2, 12);
+    let has_room = has_job_line || job.is_empty() || width(&state) + LONG_TITLE_CELLS <= pane.width();
+    let title = if is_quiet && has_room { "Logs agree" } else { Pane::Logs.title() };
+    let mut canvas = pane.frame(&in_group(model, title), tone, &state);
+    if has_job_line {
+        canvas.line(rows, Line::from_iter(job.iter().map(|(tone, text)| skin.span(*tone, format!(" {text}")))));
+    }
+
+    let (rows, label_cells) = self::rows(model, overview, rows - usize::from(has_ruler));
+    let indent = label_cells + 4;
+    let columns = columns(model, overview, &rows, canvas.width().saturating_sub(indent));
+    let leader = overview.leader.and_then(|slot| world.node(slot));
+    let settled = rows.iter().filter_map(|row| row.node.live_status()).map(|status| status.commit).min().unwrap_or(0);
+    let is_settled = |index: Index| {
+        let terms = BTreeSet::from_iter(rows.iter().filter_map(|row| row.node.log.term_at(index)));
+        // On the stage, the jobs are what an audience follows.
+        let is_followed = model.is_stage() && terms.iter().any(|&term| world.entries.has_job(EntryId { term, index }));
+        model.lesson.is_none() && !is_followed && index.0 <= settled && terms.len() == 1
+    };
+    for (at, row) in rows.iter().enumerate() {
+        let mut line = Line::from(vec![label(model, overview, row, label_cells), Span::raw(" ")]);
+        match (row.node.last_status(), leader) {
+            (None, _) => {}
+            (Some(status), Some(leader)) if is_quiet && model.focus != Pane::Logs && leader.id != row.node.id => {
+                line.push_span(
+                    skin.span(Tone::Dim, format!("the same as {}, up to entry {}", leader.name, status.last)),
+                );
+            }
+            (Some(status), _) => line.extend(columns.iter().flat_map(|field| {
+                let mut entry = entry(model, row.node, status, leader, *field);
+                if is_quiet || is_settled(field.column.index()) {
+                    entry = quieten(model, row.node, status, field.column, entry);
+                }
+                [entry, Span::raw(" ")]
+            })),
+        }
+        canvas.line(usize::from(has_ruler) + at, line);
+        canvas.hit(usize::from(has_ruler) + at, 0..usize::MAX, Hit::Node(row.slot));
+    }
+    if has_ruler || has_ruler_in_border {
+        for (offset, index) in ruler(&columns) {
+            let text = format!(" {index} ");
+            if indent + offset + text.len() < pane.width() {
+                pane.text_at(indent + offset, usize::from(has_ruler), Tone::Dim, &text);
+            }
+        }
+    }
+}
+
+fn legend(model: &Model, pane_width: usize) -> String {
+    if pane_width < LONG_LEGEND_WIDTH {
+        return "[7] committed (7) stored !6! conflict".into();
+    }
+    let legend = "colour = term  [7] committed  (7) stored only  !6! conflicts with the leader";
+    format!("{legend}  {} missing", model.skin.glyphs.missing)
+}
+
+/// Returns the rows that fit, and the cells of their labels.
+fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> (Vec<Row<'a>>, usize) {
+    let world = model.shown();
+    let name_cells = world.nodes.iter().map(|node| width(&node.name)).max().unwrap_or(2).clamp(2, 12);
+    let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));
+    let mut all = Vec::from_iter(all.map(|(slot, node)| Row { slot, node, same: vec![node] }));
+    if all.len() <= room {
+        return (all, name_cells);
+    }
+    all.retain(|row| !world.gone(row.node));
+    all.sort_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
+    // Under load, the logs of a leader and its followers always differ by what is in flight.
+    let end = |node: &Node| {
+        let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
+        (!keeps_up).then(|| (node.live(), overview.side(node), node.last_status().map(Status::log_end)))
+    };
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for row in all {
+        match rows.iter_mut().find(|known| end(known.node) == end(row.node)) {
+            Some(known) => known.same.push(row.node),
+            None => rows.push(row),
+        }
+    }
+    if let Some(others) = rows.get_mut(1..) {
+        let is_pointed_at =
+            |node: &&Node| is_lit(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id);
+        if others.len() >= room {
+            others.sort_by_key(|row| !row.same.iter().any(is_pointed_at));
+        }
+    }
+    rows.truncate(room);
+    (rows, SHARED_LABEL_CELLS.max(name_cells + 3))
+}
+
+fn label(model: &Model, overview: &Overview, row: &Row<'_>, cells: usize) -> Span<'static> {
+    let world = model.shown();
+    let all = Vec::from_iter(row.same.iter().map(|node| &*node.name)).join(" ");
+    let names = match row.same.len() {
+        1 => world.short_name(&all, cells),
+        _ if width(&all) <= cells => all,
+        count if count == world.nodes.len() => format!("all {count}"),
+        count => format!("{} +{}", world.short_name(&row.node.name, cells - 3), count - 1),
+    };
+    let (mark, tone) = mark(model, overview, row.node)
+        .filter(|_| row.same.len() == 1 || row.same.len() < world.nodes.len())
+        .unwrap_or((" ", Tone::Plain));
+    let tone = if row.same.iter().any(|node| is_lit(model, node)) { Tone::Cursor } else { tone };
+    let is_chosen = row.slot.0 == model.cursor && model.focus == Pane::Logs;
+    let cursor = if is_chosen { model.skin.glyphs.cursor } else { " " };
+    model.skin.span(tone, format!("{cursor}{} {mark}", fit(&names, cells, false)))
+}
+
+/// Chooses the columns. Names get about half of the cells, and go to jobs that are in doubt first, then to the newest entries.
+fn columns(model: &Model, overview: &Overview, rows: &[Row<'_>], cells: usize) -> Vec<Field> {
+    let world = model.shown();
     let terms = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term);
     let digits = terms.max().unwrap_or_default().to_string().len();
-    let room = canvas.width().saturating_sub(names + 4) / (digits + BRACKETS);
-    let has_ruler = canvas.height() > world.nodes.iter().filter(|node| world.has_replica(node)).count();
-    let rows = canvas.height() - usize::from(has_ruler);
-    let nodes: Vec<_> = listed(model, overview, rows, |node| world.has_replica(node)).collect();
+    let name_cells = if cells > 100 { NAME_CELLS_WIDE } else { NAME_CELLS };
+    let for_names = if world.entries.is_empty() { 0 } else { cells * 5 / 9 };
+    let room = (cells - for_names).max(cells.min(UNNAMED_CELLS_MIN)) / (digits + BRACKETS);
     let columns = match model.log_held {
         Some(held) => newest(held.0, room),
-        None => following(world, overview, nodes.iter().map(|(_, node)| *node), room),
+        None => following(world, overview, rows.iter().map(|row| row.node), room),
     };
-    if has_ruler {
-        canvas.text(0, Tone::Dim, &(" ".repeat(names + 4) + &ruler(&columns, digits + BRACKETS)));
-    }
-    let leader = overview.leader.and_then(|slot| world.node(slot));
-    let settled =
-        nodes.iter().filter_map(|(_, node)| node.live_status()).map(|status| status.commit).min().unwrap_or(0);
-    let is_settled = |(Column::Entry(index) | Column::Fold(index)): Column| {
-        let terms = BTreeSet::from_iter(nodes.iter().filter_map(|(_, node)| node.log.term_at(index)));
-        model.lesson.is_none() && index.0 <= settled && terms.len() == 1
-    };
-    nodes
-        .iter()
-        .enumerate()
-        .for_each(|(at, (slot, _))| canvas.hit(usize::from(has_ruler) + at, 0..usize::MAX, Hit::Node(*slot)));
-    canvas.below(has_ruler.into()).lines(nodes.iter().map(|(slot, node)| {
-        let (mark, tone) = mark(model, overview, node).unwrap_or((" ", Tone::Plain));
-        let is_chosen = slot.0 == model.cursor && model.focus == Pane::Logs;
-        let cursor = if is_chosen { skin.glyphs.cursor } else { " " };
-        let tone = if is_lit(model, node) { Tone::Cursor } else { tone };
-        let mut line = Line::from(skin.span(tone, format!("{cursor}{} {mark}", fit(&node.name, names, false))));
-        line.push_span(" ");
-        if let Some(status) = node.last_status() {
-            let entries = columns.iter().map(|column| {
-                let entry = entry(model, node, status, leader, *column, digits);
-                if is_quiet || is_settled(*column) { quieten(model, node, status, *column, entry) } else { entry }
-            });
-            line.extend(entries.flat_map(|entry| [entry, Span::raw(" ")]));
-        }
-        line
+    let names = cells.saturating_sub(columns.len() * (digits + BRACKETS)) / (name_cells + 1);
+    let entries =
+        |index: Index| rows.iter().filter_map(move |row| Some(EntryId { term: row.node.log.term_at(index)?, index }));
+    let mut named = Vec::from_iter(columns.iter().rev().filter_map(|column| match column {
+        Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
+        Column::Fold(_) => None,
     }));
+    named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
+    named.truncate(names);
+    let field = |column: Column| Field {
+        column,
+        digits,
+        name_cells: if named.contains(&column.index()) { name_cells } else { 0 },
+    };
+    columns.into_iter().map(field).collect()
+}
+
+/// Whether an entry has a job that is stored, and not committed.
+fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
+    world.entries.has_job(entry) && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
 }
 
 /// Whether all replicas follow the leader, and differ only by what is in flight.
-pub(super) fn agree(world: &World, overview: &Overview) -> bool {
-    let Some(leader) = overview.leader.and_then(|slot| world.node(slot)?.last_status()) else { return false };
-    let follows = |status: &Status| {
-        let (term, _) = status.log_end();
-        status.leader == leader.node
-            && status.term == leader.term
-            && term == leader.log_end().0
-            && status.faults.is_empty()
-    };
-    let has_laggard =
-        leader.problems.iter().any(|problem| matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent));
+fn agree(world: &World, overview: &Overview) -> bool {
     let mut replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.removed(node));
-    !has_laggard && overview.sides.is_empty() && replicas.all(|node| node.live_status().is_some_and(follows))
+    overview.leader.is_some() && world.faults() == (0, 0) && replicas.all(|node| keeps_up(world, overview, node))
+}
+
+/// Whether a node is the leader, or follows it without an obstacle.
+fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
+    let leader = overview.leader.and_then(|slot| world.node(slot));
+    let Some((leader, status)) = leader.and_then(Node::last_status).zip(node.live_status()) else { return false };
+    let is_laggard = |problem: &Problem| {
+        problem.node == status.node && matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent)
+    };
+    let is_on_its_side = overview.sides.iter().all(|side| side.contains(&leader.id()) == side.contains(&status.id()));
+    let is_hindered = status.faults.iter().any(|own| fault::peer(own).is_none_or(|peer| peer == leader.id()));
+    status.leader == leader.node
+        && status.term == leader.term
+        && status.log_end().0 == leader.log_end().0
+        && is_on_its_side
+        && !is_hindered
+        && !leader.problems.iter().any(is_laggard)
 }
 
 fn quieten(model: &Model, node: &Node, status: &Status, column: Column, entry: Span<'static>) -> Span<'static> {
-    let (Column::Entry(index) | Column::Fold(index)) = column;
+    let index = column.index();
     if index.0 > status.last && !node.live() {
         return model.skin.span(Tone::Warn, entry.content);
     }
@@ -154,47 +304,51 @@ fn following<'a>(
     };
     let parted = starts.iter().find(parts).copied().unwrap_or(end);
     let first = parted.min(most.log.newest_term().map_or(end, |index| index.0)).saturating_sub(BEFORE).max(1);
+    // A job in doubt is not folded away.
+    starts.extend(world.entries.with_jobs().find(|job| is_in_doubt(world, overview, *job)).map(|job| job.index.0));
     folded(&starts, first.min(end), end, room)
 }
 
-/// Returns index numbers, each above its entry.
-fn ruler(columns: &[Column], entry: usize) -> String {
-    let mut line = String::new();
+/// Returns the indexes that the ruler names, each with the cell at which its entry begins.
+fn ruler(columns: &[Field]) -> Vec<(usize, u64)> {
+    let mut named = Vec::new();
+    let mut offset = 0;
+    let mut free_from = 0;
     let mut is_after_fold = false;
-    for (at, column) in columns.iter().enumerate() {
-        let Column::Entry(Index(index)) = column else {
-            is_after_fold = true;
-            continue;
-        };
-        let is_named = index.is_multiple_of(RULER) || *index == 1 || std::mem::take(&mut is_after_fold);
-        if is_named && (line.is_empty() || line.len() < at * entry) {
-            line = format!("{line:<width$}{index}", width = at * entry);
+    for field in columns {
+        if let Column::Entry(Index(index)) = field.column
+            && (field.name_cells > 0 || index.is_multiple_of(RULER) || index == 1 || is_after_fold)
+            && offset >= free_from
+        {
+            named.push((offset, index));
+            free_from = offset + index.to_string().len() + 1;
         }
+        is_after_fold = matches!(field.column, Column::Fold(_));
+        offset += field.cells();
     }
-    line
+    named
 }
 
-fn entry(
-    model: &Model,
-    node: &Node,
-    status: &Status,
-    leader: Option<&Node>,
-    column: Column,
-    digits: usize,
-) -> Span<'static> {
-    let (Column::Entry(index) | Column::Fold(index)) = column;
+fn entry(model: &Model, node: &Node, status: &Status, leader: Option<&Node>, field: Field) -> Span<'static> {
+    let Field { column, digits, name_cells } = field;
+    let index = column.index();
     let Some(term) = node.log.term_at(index) else {
         let mark = if index.0 > status.last { model.skin.glyphs.missing } else { " " };
-        return model.skin.span(Tone::Dim, format!(" {mark:>digits$} "));
+        return model.skin.span(Tone::Dim, fit(&format!(" {mark:>digits$}"), field.cells() - 1, false));
     };
     let differs = leader.and_then(|l| l.log.term_at(index)).is_some_and(|there| there != term);
     // An entry beyond the end of the leader's log conflicts too, if the leader has a later term.
     let is_beyond = leader.and_then(Node::last_status).is_some_and(|l| index.0 > l.last && l.term > term.0);
+    let mut content = format!("{:>digits$}", term.0);
+    if name_cells > 0 {
+        let name = model.shown().entries.name(EntryId { term, index }, name_cells).unwrap_or_default();
+        content = format!("{content} {name:name_cells$}");
+    }
     let text = match (column, differs || is_beyond, index.0 <= status.commit) {
         (Column::Fold(_), ..) => ".".repeat(digits + 2),
-        (_, true, _) => format!("!{:>digits$}!", term.0),
-        (_, false, true) => format!("[{:>digits$}]", term.0),
-        (_, false, false) => format!("({:>digits$})", term.0),
+        (_, true, _) => format!("!{content}!"),
+        (_, false, true) => format!("[{content}]"),
+        (_, false, false) => format!("({content})"),
     };
     model.skin.span(Tone::Term(term.0), text)
 }

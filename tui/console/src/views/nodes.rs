@@ -3,7 +3,7 @@
 use raftdeck_control::{
     cluster::{
         diagnosis::Kind,
-        quorum::{Nodes, Share, is_frozen},
+        quorum::{Nodes, Share},
     },
     text::span_ms,
 };
@@ -14,6 +14,7 @@ use super::{
     SLOW_US, WIDTH_WIDE,
     canvas::{Canvas, Line, Span},
     in_group, is_lit,
+    node_state::{self, SIDES, side},
 };
 use crate::{
     model::{Hit, Model, view::Pane},
@@ -35,7 +36,10 @@ use crate::{
 const BAR: usize = 8;
 
 /// The greatest width of a column. Only the last one can be wider.
-const COLUMN_MAX: usize = 15;
+const COLUMN_MAX: usize = 17;
+
+/// Between two columns.
+const GAP: &str = "  ";
 
 /// A text and its meaning.
 type Cell = (String, Tone);
@@ -59,16 +63,14 @@ const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>
 }
 
 const FAULT: &str = "fault";
-const SIDE: &str = "side";
 
 /// On a wide screen, what is wrong with a node is more important than its number of jobs.
 const FAULT_WIDE: usize = 18;
 
 /// The columns in the order of the screen. The last one gets the remaining width.
-const COLUMNS: [Column; 18] = [
-    text("node", 0, 4, |row| plain(row.node.name.clone())),
-    text("role", 0, 9, |row| row.role()),
-    text(SIDE, 0, 4, |row| side(row.overview, row.node).map_or_else(none, |(name, tone)| (name.into(), tone))),
+const COLUMNS: [Column; 17] = [
+    text("node", 0, 4, |row| row.name()),
+    text("role", 0, 9, |row| node_state::role(row.model, row.overview, row.slot)),
     number("term", 0, 4, |row| row.term()),
     text("voted", 10, 5, |row| row.voted()),
     number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
@@ -78,10 +80,10 @@ const COLUMNS: [Column; 18] = [
         row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
     }),
     number("lag", 3, 4, |row| row.lag()),
-    number("contact", 3, 7, |row| row.heard()),
+    number("contact", 5, 7, |row| row.heard()),
     text("election", 4, BAR, |row| row.election_bar()),
     number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
-    number("queue", 5, 5, |row| row.waiting()),
+    number("queue", 4, 5, |row| row.waiting()),
     number("run", 6, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
     number("fsync", 6, 5, |row| row.fsync()),
     text("conn", 1, 9, |row| row.conn()),
@@ -100,7 +102,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     // The frame and the titles take three rows.
     let hidden = model.shown().nodes.len().saturating_sub(canvas.height().saturating_sub(3));
     let (tone, state) = if !model.marked.is_empty() {
-        (Tone::You, format!("{} marked: x cuts them off", model.marked.len()))
+        (Tone::You, format!("{} marked", model.marked.len()))
     } else if let Some(change) = change_of_members(model, overview) {
         (Tone::Warn, change)
     } else if !overview.sides.is_empty() {
@@ -130,14 +132,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         .collect();
     let columns = columns(&rows, canvas.width());
     let titles: String =
-        columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + " ").collect();
+        columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + GAP).collect();
     canvas.text(0, Tone::Title, &format!("  {titles}"));
     canvas.below(1).lines(rows.iter().map(|row| line(row, &columns)));
     rows.iter().enumerate().for_each(|(at, row)| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot)));
 }
 
 /// Describes a change of members that is in flight: the old and the new ones, and what is missing to a majority of each.
-fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
+pub(super) fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
     let voters = &overview.network.voters;
     let reached = overview.network.strongest();
     let set = |label, nodes: &Nodes| {
@@ -163,8 +165,7 @@ fn columns(rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
         }
     };
     let mut columns: Vec<(&Column, usize)> = COLUMNS.iter().map(|column| (column, wide(column))).collect();
-    columns.retain(|(column, _)| column.title != SIDE || rows.iter().any(|row| !row.overview.sides.is_empty()));
-    let total = |columns: &[(&Column, usize)]| 2 + columns.iter().map(|(_, wide)| wide + 1).sum::<usize>();
+    let total = |columns: &[(&Column, usize)]| columns.iter().map(|(_, wide)| GAP.len() + wide).sum::<usize>();
     while total(&columns) > room {
         let heaviest = (0..columns.len()).max_by_key(|at| columns[*at].0.weight);
         let Some(heaviest) = heaviest.filter(|at| columns[*at].0.weight > 0) else { break };
@@ -193,7 +194,7 @@ fn line(row: &Row<'_>, columns: &[(&Column, usize)]) -> Line<'static> {
         let tone = if !row.node.live() && tone == Tone::Plain { Tone::Dim } else { tone };
         let cell = skin.span(tone, fit(&text, *wide, column.is_number));
         line.push_span(under_cursor(cell));
-        line.push_span(under_cursor(Span::raw(" ")));
+        line.push_span(under_cursor(Span::raw(GAP)));
     }
     line
 }
@@ -209,32 +210,6 @@ pub(super) fn listed<'a>(
     order.retain(|slot| model.shown().node(*slot).is_some_and(&is_wanted));
     most_important(model.shown(), overview, &mut order, Slot(model.cursor), rows);
     order.into_iter().filter_map(|slot| Some((slot, model.shown().node(slot)?)))
-}
-
-/// The names of the sides of a partition.
-const SIDES: [&str; 9] = ["A", "B", "C", "D", "E", "F", "G", "H", "I"];
-
-/// Returns the side of a node in a partition. One that can have a leader is good.
-pub(super) fn side(overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
-    let at = overview.side(node)?;
-    let has_quorum = overview.sides[at].iter().any(|node| overview.network.can_lead(*node));
-    Some((SIDES.get(at).unwrap_or(&"+"), if has_quorum { Tone::Good } else { Tone::Bad }))
-}
-
-/// Returns the mark of a node that leads, is down, is on a side of a partition, or has faults.
-pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
-    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
-    if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
-        Some((glyphs.leader, Tone::Good))
-    } else if node.failed && !world.gone(node) {
-        Some((glyphs.down, Tone::Bad))
-    } else if let Some(side) = side(overview, node) {
-        Some(side)
-    } else if node.last_status().is_some_and(|status| !status.faults.is_empty()) {
-        Some((glyphs.cut, Tone::Bad))
-    } else {
-        None
-    }
 }
 
 /// A node, and what its cells depend on.
@@ -259,35 +234,11 @@ impl Row<'_> {
         self.model.shown().gone(self.node)
     }
 
-    fn role(&self) -> Cell {
-        let glyphs = &self.model.skin.glyphs;
-        let is_connected_to_others = self.node.id.is_some_and(|id| self.overview.up(id));
-        let (text, tone) = match (&self.node.conn, self.node.last_status()) {
-            _ if self.is_gone() => ("gone", Tone::Dim),
-            (Conn::Live, Some(_)) if self.model.shown().removed(self.node) => ("removed", Tone::Dim),
-            (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
-            (Conn::Live, Some(_)) if !self.has_replica => ("no replica", Tone::Dim),
-            (Conn::Live, Some(status)) => match status.role() {
-                Role::Leader if self.overview.stale.contains(&self.slot) => ("STALE ldr", Tone::Bad),
-                Role::Leader => return (format!("LEADER {}", glyphs.leader), Tone::Good),
-                Role::Candidate => ("candidate", Tone::Warn),
-                Role::PreCandidate => ("pre-cand.", Tone::Warn),
-                _ if !status.groups.is_empty() && !self.overview.network.voters.contains(status.id()) => {
-                    ("learner", Tone::Plain)
-                }
-                Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
-            },
-            (Conn::Foreign(_), _) => ("foreign", Tone::Bad),
-            (Conn::Silent { .. }, _) => ("silent ?", Tone::Warn),
-            (Conn::Connecting | Conn::Live, None) if !self.node.failed => ("waiting", Tone::Warn),
-            (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {
-                ("unseen ?", Tone::Warn)
-            }
-            (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) => {
-                return (format!("down {}", glyphs.down), Tone::Bad);
-            }
-        };
-        (text.to_owned(), tone)
+    /// The side of a partition has its place behind the name, so that no column moves when one begins.
+    fn name(&self) -> Cell {
+        let name = self.model.shown().short_name(&self.node.name, COLUMN_MAX - 2);
+        let (side, tone) = side(self.overview, self.node).unwrap_or((" ", Tone::Plain));
+        (format!("{name} {side}"), tone)
     }
 
     /// The jobs that wait in the replicas of the node.
@@ -322,7 +273,13 @@ impl Row<'_> {
     }
 
     fn voted(&self) -> Cell {
-        self.reported(|s| if s.voted_for == 0 { none() } else { plain(self.model.shown().name(NodeId(s.voted_for))) })
+        self.reported(|s| {
+            if s.voted_for == 0 {
+                none()
+            } else {
+                plain(self.model.shown().short_name(&self.model.shown().name(NodeId(s.voted_for)), COLUMN_MAX))
+            }
+        })
     }
 
     /// Returns up to which entry the leader knows this node's log to match its own, and how many entries it is behind.
@@ -330,16 +287,10 @@ impl Row<'_> {
         let status = self.replica()?;
         let leader = self.model.shown().node(self.overview.leader?)?.last_status()?;
         let matched = leader.peer(status.id())?.match_index;
-        // A new leader does not know yet, so the node's own status has to do. Its entries beyond its commit may be of another leader.
+        // The node's own status may be newer than what the leader knows. Its entries beyond its commit may be of another leader.
         let (term, last) = status.log_end();
         let is_same = leader.tail.term_at(last) == Some(term) || term.0 == leader.term;
-        let has = matched.max(if matched > 0 {
-            0
-        } else if is_same {
-            status.last
-        } else {
-            status.commit
-        });
+        let has = matched.max(if is_same { status.last } else { status.commit });
         Some((matched, leader.last.saturating_sub(has)))
     }
 
@@ -364,20 +315,13 @@ impl Row<'_> {
         })
     }
 
-    /// Returns the time until the node would start an election, and its timeout.
     fn until_election(&self) -> Option<(u64, u64)> {
-        let status = self.replica().filter(|s| self.node.live() && s.role() != Role::Leader)?;
-        let timeout = status.election_timeout_ms;
-        (timeout > 0).then(|| (status.election_left_ms.min(timeout), timeout))
+        node_state::until_election(self.replica().filter(|_| self.node.live())?)
     }
 
     fn election_bar(&self) -> Cell {
-        let Some((left, timeout)) = self.until_election() else { return none() };
-        let filled = (left.saturating_mul(BAR as u64).div_ceil(timeout) as usize).min(BAR);
-        let glyphs = &self.model.skin.glyphs;
-        let bar = glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(BAR - filled);
-        // The last quarter is a warning.
-        (bar, if left < timeout / 4 { Tone::Warn } else { Tone::Dim })
+        let status = self.replica().filter(|_| self.node.live());
+        status.and_then(|status| node_state::election_bar(self.model, status, BAR)).unwrap_or_else(none)
     }
 
     fn fsync(&self) -> Cell {

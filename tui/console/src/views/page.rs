@@ -7,7 +7,6 @@ use super::{
     list::{title, trouble},
 };
 use crate::{
-    lists::row::Row,
     model::{Model, listing::Part},
     style::{
         text::{fit, fold},
@@ -63,7 +62,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         .as_ref()
         .and_then(|row| row.fields.first())
         .map_or(page.id.clone(), |(_, value, _)| value.brief(skin.zone, model.shown().now.unix_ms));
-    let name = format!("{}: {}", title(model, list, list.title.unwrap_or(list.name)), fit(&name, 40, false).trim_end());
+    let name = format!("{}: {}", title(model, list, list.name), fit(&name, 40, false).trim_end());
     canvas.drawn.top_max = Some(top_max);
     let rows = lines().skip(top).flat_map(|(label, is_first, tone, line)| {
         fold(line, width.saturating_sub(indent(label))).into_iter().enumerate().map(move |(at, text)| {
@@ -72,23 +71,4 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         })
     });
     canvas.frame(&name, Tone::Dim, &(filter + &place)).lines(rows);
-}
-
-/// Draws the fields of a row beside its list, as far as they fit.
-pub(super) fn beside(model: &Model, row: &Row, canvas: Canvas<'_>) {
-    let skin = &model.skin;
-    let mut canvas = canvas.with_frames(Tone::Dim, Tone::Title);
-    let mut canvas = canvas.frame("Details", Tone::Dim, &format!("{} opens the page", model.keys.label("details")));
-    let room = canvas.width().saturating_sub(LABEL + 1);
-    let preview = model.list().map_or("", |list| list.preview);
-    let mut lines = Vec::new();
-    for (label, value, tone) in row.fields.iter().filter(|(label, ..)| *label != preview) {
-        let mut label = format!(" {label}");
-        let whole = value.whole(skin.zone, model.shown().now.unix_ms);
-        for text in whole.iter().flat_map(|line| fold(line, room)).take(canvas.height()) {
-            let label = fit(&std::mem::take(&mut label), LABEL + 1, false);
-            lines.push(Line::from(vec![skin.span(Tone::Title, label), skin.span(*tone, text.to_owned())]));
-        }
-    }
-    canvas.lines(lines);
 }

@@ -3,20 +3,21 @@
 use raftdeck_control::{cluster::diagnosis::Finding, text::span_ms};
 use raftdeck_shared::wire::QueueStatus;
 use raftdeck_types::JobState;
+use ratatui::layout::Margin;
 
 use super::canvas::{Canvas, Line, Span};
 use crate::{
     lists::{self, problems::tone},
     model::{Hit, Model},
     style::{
-        text::{count, fit, width},
+        text::{count, fit, fit_name, width},
         theme::Tone,
     },
     world::figures::{HOUR_MS, MINUTE_MS, Metric},
 };
 
 /// The cells of all columns but the name and the trend.
-const FIXED_CELLS: usize = 59;
+const FIXED_CELLS: usize = 64;
 const STATUS_CELLS: usize = 17;
 const NAME_CELLS_MIN: usize = 7;
 const TREND_CELLS_MAX: usize = 120;
@@ -37,37 +38,44 @@ pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], 
     let mut rows: Vec<Row<'_>> = queues.iter().map(|queue| Row { queue, problem: problem(queue) }).collect();
     // Problems and depth decide which queues are shown. Those go by name, so that they do not jump.
     rows.sort_by_key(|row| row.problem.is_none());
-    rows.truncate(canvas.height().saturating_sub(3));
+    rows.truncate(canvas.height().saturating_sub(2));
     rows.sort_by_key(|row| (row.problem.is_none(), &row.queue.name));
 
-    let state =
-        if rows.len() < queues.len() { format!("{} shows all", model.keys.label("queues")) } else { String::new() };
-    let mut canvas = canvas.frame("Queues", Tone::Dim, &state);
+    canvas.frame("Queues", Tone::Dim, "");
+    // The heads of the columns are in the border, which saves a row.
+    let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
     let room = canvas.width().saturating_sub(FIXED_CELLS);
     let names = rows.iter().map(|row| width(&row.queue.name)).max().unwrap_or(0).min(room * 2 / 3).max(NAME_CELLS_MIN);
     let trend = room.saturating_sub(names).min(TREND_CELLS_MAX);
     let (range_ms, title) = trend_range(model);
-    let head =
-        format!("  {:names$} waiting oldest running jobs/s failed  {:STATUS_CELLS$}{title:>trend$}", "queue", "status");
-    canvas.text(0, Tone::Title, &head);
+    canvas.text_at(names + 2, 0, Tone::Title, "  waiting  oldest  running  jobs/s  errors  status ");
+    let state = match queues.len() - rows.len() {
+        0 => format!(" {title} "),
+        hidden => format!(" {hidden} more ({}) ", model.keys.label("queues")),
+    };
+    canvas.text_at(canvas.width().saturating_sub(state.len()), 0, Tone::Dim, &state);
+    if queues.is_empty() && model.shown().live() > 0 {
+        canvas.text(1, Tone::Dim, "  no jobs yet");
+    }
+    let all = Vec::from_iter(queues.iter().map(|queue| &queue.name));
     for (at, row) in rows.iter().enumerate() {
-        canvas.line(1 + at, line(model, row, names, trend, range_ms));
+        canvas.line(1 + at, line(model, row, &fit_name(&row.queue.name, &all, names, false), trend, range_ms));
         canvas.hit(1 + at, 0..usize::MAX, Hit::Row(&lists::queues::LIST, row.queue.name.clone()));
     }
 }
 
-fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: usize, range_ms: u64) -> Line<'static> {
+fn line(model: &Model, Row { queue, problem }: &Row<'_>, name: &str, trend: usize, range_ms: u64) -> Line<'static> {
     let skin = &model.skin;
     let now_ms = model.shown().now.unix_ms;
     let number = |value: u64, cells| {
         skin.span(if value == 0 { Tone::Dim } else { Tone::Plain }, fit(&count(value), cells, true))
     };
     let oldest = match queue.handlers.iter().filter_map(|figures| figures.waiting_since_ms).min() {
-        Some(since_ms) => Span::raw(fit(&span_ms(now_ms.saturating_sub(since_ms)), 7, true)),
-        None => skin.span(Tone::Dim, fit("-", 7, true)),
+        Some(since_ms) => Span::raw(fit(&span_ms(now_ms.saturating_sub(since_ms)), 8, true)),
+        None => skin.span(Tone::Dim, fit("-", 8, true)),
     };
     let rate: f64 = queue.handlers.iter().map(|figures| figures.completed_per_s(now_ms)).sum();
-    let rate = if rate > 0.0 && rate < 10.0 { Span::raw(format!("{rate:>7.1}")) } else { number(rate as u64, 7) };
+    let rate = if rate > 0.0 && rate < 10.0 { Span::raw(format!("{rate:>8.1}")) } else { number(rate as u64, 8) };
     let failed = queue.handlers.iter().fold(0, |sum: u64, figures| sum.saturating_add(figures.failed));
     let status = match problem {
         Some(finding) => skin.span(tone(finding), finding.kind.name().replace('_', " ")),
@@ -77,12 +85,12 @@ fn line(model: &Model, Row { queue, problem }: &Row<'_>, names: usize, trend: us
         None => skin.span(Tone::Good, "ok"),
     };
     Line::from(vec![
-        Span::raw(format!("  {}", fit(&queue.name, names, false))),
-        number(queue.count(JobState::Available), 8),
+        Span::raw(format!("  {name}")),
+        number(queue.count(JobState::Available), 9),
         oldest,
-        number(queue.count(JobState::Running), 8),
+        number(queue.count(JobState::Running), 9),
         rate,
-        number(failed, 7),
+        number(failed, 8),
         Span::raw("  "),
         Span::styled(fit(&status.content, STATUS_CELLS, false), status.style),
         skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend, range_ms)),

@@ -8,7 +8,7 @@ use super::canvas::{Line, Span, labelled};
 use crate::{
     model::Model,
     style::{
-        text::{fit, natural},
+        text::{fit, fit_name, natural},
         theme::Tone,
     },
     world::{node::Node, votes::Election},
@@ -23,8 +23,11 @@ pub(super) fn row(
     (label, column): (usize, usize),
 ) -> Vec<Span<'static>> {
     let (world, skin) = (model.shown(), &model.skin);
-    let name =
-        format!(" {} {}", world.name(candidate), if election.has_won(candidate) { skin.glyphs.leader } else { "" });
+    let name = format!(
+        " {} {}",
+        world.short_name(&world.name(candidate), label.saturating_sub(3).max(3)),
+        if election.has_won(candidate) { skin.glyphs.leader } else { "" }
+    );
     let answer = |voter: &&Node| {
         let vote = voter.id.and_then(|id| Some((id, election.answer(candidate, id)?)));
         let (mark, tone) = match vote {
@@ -43,7 +46,8 @@ pub(super) fn row(
 
 /// Returns the header: the name of each voter.
 pub(super) fn head(voters: &[&Node], column: usize) -> String {
-    voters.iter().map(|voter| fit(&voter.name, column - 1, true) + " ").collect()
+    let names = Vec::from_iter(voters.iter().map(|voter| &voter.name));
+    names.iter().map(|name| fit_name(name, &names, column - 1, true) + " ").collect()
 }
 
 /// Returns the reason of each refusal, with the voters that gave it.

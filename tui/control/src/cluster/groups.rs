@@ -5,12 +5,13 @@
 
 use std::fmt;
 
+use raftdeck_diagnosis::commits;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::{GroupStatus, NodeStatus},
 };
 
-use super::quorum::{Network, Nodes, Voters, is_frozen, is_refilling};
+use super::quorum::{Network, Nodes, Voters, is_frozen, is_refilling, stalled};
 
 /// The state of a group, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +22,8 @@ pub enum State {
     /// The group has a leader, but a replica is missing.
     Degraded,
     Electing,
+    /// The group has a leader and seems to have a quorum, but its commit index stands still.
+    Stalled,
     NoQuorum,
     /// All its replicas have lost their data. It serves nothing until an operator recovers it.
     Lost,
@@ -39,6 +42,7 @@ impl fmt::Display for State {
             State::Moving => "moving",
             State::Degraded => "degraded",
             State::Electing => "electing",
+            State::Stalled => "stalled",
             State::NoQuorum => "no quorum",
             State::Lost => "lost",
         })
@@ -63,6 +67,8 @@ pub struct Group {
     /// From which node to which.
     pub moving: Option<(NodeId, NodeId)>,
     pub state: State,
+    /// For how long it has committed nothing although it should have.
+    pub stalled_ms: Option<u64>,
     /// The voters of this group, and which of them reach each other.
     pub network: Network,
 }
@@ -91,7 +97,25 @@ pub fn only(status: &NodeStatus) -> GroupStatus {
     let leaving = outgoing.difference(&current).map(|node| node.0).collect();
     let own = GroupStatus { id, term, leader, in_touch, commit, last, damaged, live_jobs, ..GroupStatus::default() };
     let NodeStatus { last_term, generation, second_copy, .. } = *status;
-    GroupStatus { voters, joining, leaving, last_term, generation, second_copy, ..own }
+    let lacks_state = damaged && status.applied == 0 && commit > 0;
+    GroupStatus {
+        stalled_nodes: status.stalled_nodes.clone(),
+        commit_stalled_ms: status.commit_stalled_ms,
+        lacks_state,
+        voters,
+        joining,
+        leaving,
+        last_term,
+        generation,
+        second_copy,
+        ..own
+    }
+}
+
+/// As [`Group::stalled_ms`], for the group that the statuses are about.
+pub fn stalled_ms<'a>(voters: &Voters, statuses: impl Iterator<Item = &'a NodeStatus>) -> Option<u64> {
+    let running = statuses.filter(|status| voters.contains(NodeId(status.node)) && !is_frozen(status));
+    commits::stalled_ms(&Vec::from_iter(&Vec::from_iter(running.map(only))))
 }
 
 fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<Group> {
@@ -116,7 +140,14 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
     let refilling = all().filter(|(_, own)| awaits_founder || is_refilling(own.damaged, own.last, newest.commit));
     network.refilling = refilling.map(|(status, _)| NodeId(status.node)).collect();
-    let working = running.iter().filter(|(node, _)| !network.refilling.contains(node));
+    network.stalled = all().flat_map(|(status, own)| stalled(status, &own.stalled_nodes)).collect();
+    // All groups of a node share one log, so an idle group would find it hanging too.
+    let hanging =
+        statuses.iter().filter(|status| status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node)));
+    network.stalled.extend(hanging.map(|status| NodeId(status.node)));
+    let stalled_ms = commits::stalled_ms(&Vec::from_iter(running.iter().map(|(_, own)| *own)));
+    let working =
+        running.iter().filter(|(node, _)| !network.refilling.contains(node) && !network.stalled.contains(node));
     let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
     let missing = &voters - &working.map(|(node, _)| *node).collect::<Nodes>();
 
@@ -131,6 +162,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
         _ if is_emptied && replicas.iter().all(answers) && all().all(|(_, own)| own.last == 0) => State::Lost,
         _ if !network.has_quorum() => State::NoQuorum,
         None => State::Electing,
+        Some(_) if stalled_ms.is_some() => State::Stalled,
         Some(_) if !missing.is_empty() => State::Degraded,
         Some(_) if moving.is_some() => State::Moving,
         Some(_) => State::Ok,
@@ -147,6 +179,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
         missing,
         moving,
         state,
+        stalled_ms,
         network,
     })
 }
@@ -181,6 +214,21 @@ mod tests {
         let moving = Some(ReplicaMove { group: 1, from: 3, to: 4 });
         let state = after(|nodes| (nodes[1].groups[0].epoch, nodes[1].groups[0].moving) = (1, moving));
         assert_eq!(state, (State::Moving, Some(1)));
+    }
+
+    #[test]
+    fn a_voter_counts_only_while_it_stores_entries() {
+        assert_eq!(after(|nodes| nodes[1].groups[0].stalled_nodes = vec![2]), (State::Degraded, Some(1)));
+        let other_is_down = after(|nodes| {
+            nodes[1].groups[0].stalled_nodes = vec![2];
+            nodes.truncate(2);
+        });
+        assert_eq!(other_is_down, (State::NoQuorum, None));
+        let unexplained = after(|nodes| {
+            nodes[0].groups[0].last = 6;
+            nodes[0].groups[0].commit_stalled_ms = 5_000;
+        });
+        assert_eq!(unexplained, (State::Stalled, Some(1)));
     }
 
     fn empty(node: &mut NodeStatus) {

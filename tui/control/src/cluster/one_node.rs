@@ -47,23 +47,6 @@ pub async fn group_status(
     answer(credentials, api, within, request, |mut admin, request| async move { admin.status(request).await }).await
 }
 
-/// Reads all queues that a node has in a group. A queue may be listed twice.
-pub async fn queues(credentials: &Credentials, api: &str, group: GroupId) -> Result<Vec<wire::QueueStatus>, Status> {
-    let status = |queues_after| {
-        let request = for_group(Request::new(wire::StatusRequest { queues_after }), Some(group));
-        answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.status(request).await })
-    };
-    // Only a plain status has the paused queues that never had a job.
-    let wire::NodeStatus { mut queues, other_queue_count, .. } = status(None).await?;
-    let mut after = (other_queue_count > 0).then(String::new);
-    while after.is_some() {
-        let page = status(after).await?.queues;
-        after = page.last().map(|queue| queue.name.clone());
-        queues.extend(page);
-    }
-    Ok(queues)
-}
-
 pub async fn record_backup(credentials: &Credentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
     let request = Request::new(wire::RecordBackupRequest {});
     answer(
@@ -107,15 +90,6 @@ pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result
         |mut admin, request| async move { admin.heal_faults(request).await },
     )
     .await
-}
-
-/// Searches what a node has of the audit log.
-pub async fn audit(
-    credentials: &Credentials,
-    api: &str,
-    search: &wire::SearchAuditRequest,
-) -> Result<wire::AuditReply, Status> {
-    answer(credentials, api, READ_TIMEOUT, Request::new(search.clone()), search_audit).await
 }
 
 /// A node of an earlier release sends its last requests instead, which the caller filters when it merges the pages.

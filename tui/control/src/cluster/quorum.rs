@@ -17,6 +17,9 @@ use raftdeck_shared::{
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
 
+/// No client waits for so slow a write.
+const HANGING_WRITE_MS: u32 = 10_000;
+
 pub type Nodes = BTreeSet<NodeId>;
 
 /// The nodes that vote.
@@ -109,6 +112,16 @@ pub fn is_refilling(is_damaged: bool, last: u64, commit: u64) -> bool {
     is_damaged || (last == 0 && commit > 0)
 }
 
+/// Of the nodes that one reports as stalled, those that no broken link explains. `reported` belongs to one group of that status.
+pub fn stalled(status: &NodeStatus, reported: &[u64]) -> Nodes {
+    let is_connected = |node: u64| status.peers.iter().any(|peer| peer.node == node && peer.link() == LinkState::Up);
+    let measured = reported.iter().copied().filter(|node| *node == status.node || is_connected(*node));
+    // An idle node has not noticed such a fault yet.
+    let mut faults = status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref());
+    let will_hang = faults.any(|fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS));
+    measured.chain(will_hang.then_some(status.node)).map(NodeId).collect()
+}
+
 /// Which nodes run and which links work, as far as the nodes tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Network {
@@ -116,6 +129,8 @@ pub struct Network {
     pub up: Nodes,
     /// Nodes that run, but whose replica has no vote until a leader has refilled it.
     pub refilling: Nodes,
+    /// Nodes that are connected, but store no entries. A leader among them can still commit with the others.
+    pub stalled: Nodes,
     /// Broken links, the smaller id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
 }
@@ -146,17 +161,23 @@ impl Network {
     pub fn of_group<'a>(voters: Voters, statuses: impl Iterator<Item = &'a NodeStatus> + Clone) -> Network {
         let commit = statuses.clone().map(|status| status.commit).max().unwrap_or_default();
         let refilling = statuses.clone().filter(|status| is_refilling(status.damaged, status.last, commit));
-        Network { refilling: refilling.map(|status| NodeId(status.node)).collect(), ..Network::of(voters, statuses) }
+        Network {
+            refilling: refilling.map(|status| NodeId(status.node)).collect(),
+            stalled: statuses.clone().flat_map(|status| stalled(status, &status.stalled_nodes)).collect(),
+            ..Network::of(voters, statuses)
+        }
     }
 
     pub fn cut(&mut self, a: NodeId, b: NodeId) {
         self.cuts.insert((a.min(b), a.max(b)));
     }
 
-    /// Whether two nodes run, can vote and have a link. Such a node always reaches itself.
+    /// Whether two nodes run, can vote and have a link, and the second stores entries. Such a node reaches itself.
     fn reaches(&self, from: NodeId, to: NodeId) -> bool {
         let is_linked = from == to || !self.cuts.contains(&(from.min(to), from.max(to)));
-        [from, to].iter().all(|node| self.up.contains(node) && !self.refilling.contains(node)) && is_linked
+        [from, to].iter().all(|node| self.up.contains(node) && !self.refilling.contains(node))
+            && !self.stalled.contains(&to)
+            && is_linked
     }
 
     /// How many voters a node reaches.

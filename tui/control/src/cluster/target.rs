@@ -50,6 +50,16 @@ pub struct Target {
     pub group: Option<GroupId>,
     /// See [`ClusterArgs::ignores_environment`].
     pub ignores_environment: bool,
+    /// It is set if nothing named a cluster, so that this is the one that is installed on this machine.
+    pub fallback: Option<Fallback>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fallback {
+    /// The operator may only be in the wrong directory, so nothing is changed.
+    ReadOnly,
+    /// The operator has named a certificate or a token.
+    WithOwnCredentials,
 }
 
 /// A node to talk to. Only the api address is known of one that no file names.
@@ -111,6 +121,11 @@ impl ClusterArgs {
         self.cluster.is_some() || !self.connect.is_empty()
     }
 
+    fn names_credentials(&self) -> bool {
+        let is_in_environment = variable("RAFTDECK_CERT").is_some() || variable("RAFTDECK_TOKEN").is_some();
+        self.cert.is_some() || self.token_file.is_some() || (is_in_environment && !self.ignores_environment)
+    }
+
     fn find(&self, env: &dyn Fn(&str) -> Option<String>) -> Found {
         if let Some(file) = &self.cluster {
             Found::File(file.clone())
@@ -158,9 +173,31 @@ impl Target {
             && !Folder::exists(&dir)
             && let Some(file) = installed::cluster_file()?
         {
-            return Target::find_named(&ClusterArgs { cluster: Some(file), ..cluster_args.clone() });
+            return Target::of_installed(file, cluster_args);
         }
         Target::find_named(cluster_args)
+    }
+
+    fn of_installed(file: PathBuf, cluster_args: &ClusterArgs) -> Result<Target, Failure> {
+        let target = Target::find_named(&ClusterArgs { cluster: Some(file), ..cluster_args.clone() })?;
+        let fallback = if cluster_args.names_credentials() { Fallback::WithOwnCredentials } else { Fallback::ReadOnly };
+        Ok(Target { fallback: Some(fallback), ..target })
+    }
+
+    /// Names it by its id and its file or folder, or else by its addresses.
+    pub fn name(&self) -> String {
+        match (&self.file, self.location.cluster.as_ref().or(self.location.dir.as_ref())) {
+            (Some(file), Some(path)) => format!("{} ({})", file.cluster_id, whole(path)),
+            _ => self.location.connect.join(","),
+        }
+    }
+
+    pub fn check_changeable(&self) -> Result<(), String> {
+        if self.fallback == Some(Fallback::ReadOnly) {
+            let how = "to change it, name it with --cluster, or your credentials with --cert or --token-file";
+            return Err(format!("no cluster was named, so the installed cluster {} is read-only; {how}", self.name()));
+        }
+        Ok(())
     }
 
     /// Ignores the installed cluster, which a trial must not break by accident.
@@ -262,6 +299,7 @@ impl Target {
             credentials,
             group: None,
             ignores_environment: false,
+            fallback: None,
         }
     }
 
@@ -288,6 +326,7 @@ impl Target {
             credentials,
             group: None,
             ignores_environment: false,
+            fallback: None,
         })
     }
 
@@ -369,6 +408,18 @@ mod tests {
         assert_eq!(cluster_args.find(&env), Found::Addresses(vec!["h:3".into()]));
         cluster_args.cluster = Some("c.toml".into());
         assert_eq!(cluster_args.find(&env), Found::File("c.toml".into()));
+    }
+
+    #[test]
+    fn the_installed_cluster_is_changed_only_if_it_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(CLUSTER_FILE);
+        std::fs::write(&path, "cluster_id = 'prod'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'")
+            .unwrap();
+        let bare = ClusterArgs { ignores_environment: true, ..ClusterArgs::default() };
+        let refusal = Target::of_installed(path.clone(), &bare).unwrap().check_changeable().unwrap_err();
+        assert!(refusal.contains(&format!("prod ({}) is read-only", path.display())), "{refusal}");
+        assert_eq!(Target::find(&ClusterArgs { cluster: Some(path), ..bare }).unwrap().check_changeable(), Ok(()));
     }
 
     #[test]

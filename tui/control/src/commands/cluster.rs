@@ -1,7 +1,5 @@
 //! What a command needs to know of the cluster. The command line asks all nodes; the console knows it already.
 
-use std::collections::BTreeMap;
-
 use raftdeck_shared::{ids::NodeId, wire::QueueStatus};
 
 use crate::{
@@ -12,6 +10,10 @@ use crate::{
     },
     failure::Failure,
     node_names::find_node,
+    read::{
+        Reader, Routes,
+        queues::{self, Queue},
+    },
 };
 
 #[derive(Clone, Debug, Default)]
@@ -26,8 +28,6 @@ pub struct Cluster {
     /// Nodes can be started on this machine.
     pub is_local: bool,
     pub queues: Vec<QueueStatus>,
-    /// The states of the jobs that the console lists.
-    pub jobs: BTreeMap<u64, String>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,14 +59,28 @@ impl Node {
 impl Cluster {
     /// Asks all nodes. Fails if none answers.
     pub async fn gather(target: &Target) -> Result<Cluster, Failure> {
-        let view = View::gather(target).await.reached()?;
+        Ok(Cluster::of(target, &View::gather(target).await.reached()?))
+    }
+
+    /// Also describes a local cluster whose nodes are all down, because they can be started.
+    pub async fn for_preview(target: &Target) -> Result<Cluster, Failure> {
+        let view = View::gather(target).await;
+        let view = if target.folder.is_some() { view } else { view.reached()? };
+        let mut cluster = Cluster::of(target, &view);
+        if let Ok(read) = queues::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await {
+            cluster.queues = read.found.iter().map(Queue::sum).collect();
+        }
+        Ok(cluster)
+    }
+
+    fn of(target: &Target, view: &View) -> Cluster {
         let nodes = view.rows.iter().map(|row| Node {
             id: row.id().map(NodeId),
             name: row.name(),
             api: row.member.api.clone(),
             takes_faults: row.status.as_ref().map(|status| status.faults_enabled),
         });
-        Ok(Cluster {
+        Cluster {
             nodes: nodes.collect(),
             network: view.network(),
             groups: view.groups(),
@@ -74,8 +88,7 @@ impl Cluster {
             election_timeout_ms: view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default(),
             is_local: target.folder.is_some(),
             queues: view.queues().to_vec(),
-            jobs: BTreeMap::new(),
-        })
+        }
     }
 
     pub fn node(&self, name: &str) -> Result<&Node, String> {
@@ -108,12 +121,14 @@ impl Cluster {
         let best = network.strongest();
         let share = network.voters.share(|voter| best.contains(&voter));
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
-        let mut line =
-            format!("{} connected: {} of {} voters, {verdict}", self.names(&best, " "), share.have, share.of);
+        let connected = if best.is_empty() { "none".to_owned() } else { self.names(&best, " ") };
+        let mut line = format!("{connected} connected: {} of {} voters, {verdict}", share.have, share.of);
         let down = network.down();
         let others: Nodes = &(&network.voters.all() - &best) - &down;
-        let (apart, refilling) = (&others - &network.refilling, &others & &network.refilling);
-        for (nodes, what) in [(apart, "cut off"), (refilling, "resyncing"), (down, "down")] {
+        let refilling = &others & &network.refilling;
+        let stalled = &(&others - &refilling) & &network.stalled;
+        let apart = &(&others - &refilling) - &stalled;
+        for (nodes, what) in [(apart, "cut off"), (refilling, "resyncing"), (stalled, "not storing"), (down, "down")] {
             if !nodes.is_empty() {
                 line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
             }

@@ -3,18 +3,29 @@
 use std::{fmt, time::Duration};
 
 use clap::{Arg, ArgAction, ArgMatches, parser::ValueSource};
+use raftdeck_shared::{ids::GroupId, plain::plain};
+use serde_json::json;
 
 use super::{
     cluster::Cluster,
     context::Context,
-    execute::{Confirmation, Outcome, Preview},
-    verb::{Value, Verb},
+    execute::{Outcome, Shown},
+    jobs::filter,
+    preview::{Difference, Preview},
+    verb::{DRY_RUN, Previewer, Value, Verb, YES},
 };
 use crate::{
     cluster::Target,
-    failure::Failure,
+    failure::{Failure, usage_line},
     text::{format_duration, shell_line},
 };
+
+/// The word for the node that leads, and what separates the nodes within one argument.
+const LEADER: &str = "leader";
+const SEPARATORS: [char; 3] = [',', '/', ' '];
+
+/// A longer phrase would not fit into a line together with its copy and the buttons.
+const PHRASE_BYTES_MAX: usize = 16;
 
 #[derive(Clone)]
 pub struct Command {
@@ -23,6 +34,8 @@ pub struct Command {
     words: Vec<String>,
     has_private_title: bool,
     json: bool,
+    is_dry_run: bool,
+    is_confirmed: bool,
     duration: Option<Duration>,
     /// The question to which the value is bound.
     bound: Option<Box<Preview>>,
@@ -44,13 +57,16 @@ impl Command {
     pub(crate) fn new(verb: &'static Verb, given: &ArgMatches) -> Result<Command, clap::Error> {
         let value = (verb.value)(given)?;
         let is_given = |id| given.try_get_raw(id).is_ok_and(|values| values.is_some());
-        let is_search = value.subject().is_none() && (is_given("query") || is_given("payload"));
+        let is_set = |id| matches!(given.try_get_one::<bool>(id), Ok(Some(true)));
+        let is_search = value.command().subject().is_none() && (is_given("query") || is_given("payload"));
         Ok(Command {
             verb,
             value,
             words: words_of(verb, given),
             has_private_title: verb.name.starts_with("keys ") || is_search,
             json: given.get_flag("json"),
+            is_dry_run: is_set(DRY_RUN),
+            is_confirmed: is_set(YES),
             duration: given.try_get_one("lasts").ok().flatten().copied(),
             bound: None,
         })
@@ -61,29 +77,100 @@ impl Command {
         Command { words: words.iter().map(|word| (*word).to_owned()).collect(), ..self.clone() }
     }
 
-    pub fn confirmation(&self) -> Confirmation {
-        self.value.confirmation()
+    /// Whether it changes anything with these arguments.
+    pub fn changes_cluster(&self) -> bool {
+        self.verb.changes_cluster() && !self.is_dry_run && !self.value.command().only_reads()
     }
 
-    /// Describes what it would do now, or what it was bound to. Fails if it would be refused.
-    pub fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let mut preview = match self.bound() {
-            Some(preview) => preview.clone(),
-            None => self.value.preview(cluster)?,
-        };
-        if preview.question.is_empty() {
-            preview.question = format!("Run {}?", self.title());
+    /// Whether the console asks before it runs the command.
+    pub fn asks(&self) -> bool {
+        self.changes_cluster() && self.value.command().asks()
+    }
+
+    pub fn shown(&self) -> Shown {
+        if self.is_dry_run { Shown::Page } else { self.verb.shown }
+    }
+
+    /// Whether its preview has to read its objects first.
+    pub fn needs_binding(&self) -> bool {
+        self.bound.is_none() && matches!(self.value.previewer(), Previewer::Bound(_))
+    }
+
+    pub(super) fn is_guarded(&self) -> bool {
+        matches!(self.value.previewer(), Previewer::Bound(command) if command.is_guarded())
+    }
+
+    /// Whether `--yes` was given.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    pub fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        self.value.command().check_in_console(cluster)
+    }
+
+    /// Describes what it would do now, or what it was bound to. There is no preview of a read, and none before a binding.
+    ///
+    /// # Errors
+    /// The command would be refused.
+    pub fn preview(&self, cluster: &Cluster) -> Result<Option<Preview>, Failure> {
+        match self.value.previewer() {
+            Previewer::Live(command) => command.preview(cluster).map(Some),
+            Previewer::Bound(_) | Previewer::None => Ok(self.bound().cloned()),
         }
-        Ok(preview)
     }
 
     /// Reads the cluster, and returns the command that is limited to what was read. One that needs no binding stays as it is.
     pub async fn bind(self, target: &Target) -> Result<Command, Failure> {
-        if self.confirmation() != Confirmation::Bound {
+        if !self.needs_binding() {
             return Ok(self);
         }
-        let bound = self.value.bind(&Context::of_target(target, self.json)).await?;
-        Ok(Command { value: bound.command, bound: Some(Box::new(bound.preview)), ..self })
+        Ok(self.plan(&Context::of_target(target, self.json)).await?.0)
+    }
+
+    /// Asks the cluster for all that the preview needs. Also returns the command that a yes runs.
+    pub(super) async fn plan(&self, context: &Context) -> Result<(Command, Preview), Failure> {
+        match self.value.previewer() {
+            Previewer::None => Err(format!("{} changes nothing", self.verb.name).into()),
+            Previewer::Live(command) => {
+                Ok((self.clone(), command.preview(&Cluster::for_preview(&context.target()?).await?)?))
+            }
+            Previewer::Bound(command) => {
+                let bound = command.bind(context).await?;
+                let value = bound.command.unwrap_or_else(|| self.value.clone());
+                Ok((Command { value, bound: Some(Box::new(bound.preview.clone())), ..self.clone() }, bound.preview))
+            }
+        }
+    }
+
+    pub fn names_leader(&self) -> bool {
+        self.verb.takes_leader && self.arguments().flat_map(|word| word.split(SEPARATORS)).any(|name| name == LEADER)
+    }
+
+    /// Puts the name of the leader in place of the word `leader`, so that a later election does not change what is meant.
+    /// With several groups, it is the leader of the `selected` one.
+    pub fn with_leader(self, cluster: &Cluster, selected: Option<GroupId>) -> Result<Command, Failure> {
+        if !self.names_leader() || cluster.node(LEADER).is_ok() {
+            return Ok(self);
+        }
+        let leader = match selected {
+            _ if cluster.groups.is_empty() => cluster.leader,
+            Some(group) => cluster.groups.get(group.position()).and_then(|group| group.leader),
+            None => {
+                return Err(format!(
+                    "each of the {} groups has a leader: name a node from `raftdeck groups`",
+                    cluster.groups.len()
+                )
+                .into());
+            }
+        };
+        let name = cluster.name(leader.ok_or("there is no leader now: name a node")?);
+        let resolve = |part: &str| {
+            if part.trim_end_matches(SEPARATORS) == LEADER { part.replace(LEADER, &name) } else { part.to_owned() }
+        };
+        let words: Vec<String> =
+            self.arguments().map(|word| word.split_inclusive(SEPARATORS).map(resolve).collect()).collect();
+        self.with_arguments(words.iter().map(String::as_str)).map_err(|error| Failure::Usage(usage_line(&error)))
     }
 
     /// Returns the question to which it is bound.
@@ -93,12 +180,41 @@ impl Command {
 
     /// Runs it, and writes its outcome to the output. Fails if a part of it failed.
     pub async fn execute(&self, context: &Context) -> Result<(), Failure> {
-        self.value.run(context).await?.print(&context.out)
+        if self.is_dry_run {
+            return self.dry_run(context).await;
+        }
+        self.execute_with(self.bound().map_or(&[], |preview| &preview.changes), context).await
+    }
+
+    /// Runs it, and begins its reply with the old and the new values.
+    pub(super) async fn execute_with(&self, changes: &[Difference], context: &Context) -> Result<(), Failure> {
+        let outcome = self.value.command().run(context).await?;
+        for change in changes {
+            context.out.note(&plain(&change.to_string()))?;
+        }
+        outcome.print(&context.out)
+    }
+
+    async fn dry_run(&self, context: &Context) -> Result<(), Failure> {
+        let (_, preview) = self.plan(context).await?;
+        let cluster = context.cluster_name();
+        let mut lines = preview.lines(cluster.as_deref(), "now");
+        lines.insert(0, format!("dry run: {}", plain(&preview.question)));
+        let mut json = preview.summary.as_ref().map_or_else(|| json!({}), filter::summary_json);
+        json["cluster"] = json!(cluster);
+        json["preview"] = json!(preview);
+        let Some(summary) = &preview.summary else { return context.out.print(&json, || lines.join("\n")) };
+        // Scripts read the count of jobs from stdout.
+        context.out.print(&json, || filter::describe_summary(summary))?;
+        if !context.out.json {
+            lines.iter().for_each(|line| context.out.caller.tell(line));
+        }
+        if summary.incomplete { Err(format!("the count is incomplete: {}", preview.now).into()) } else { Ok(()) }
     }
 
     /// Runs it for a caller that judges the outcome itself.
     pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
-        self.value.run(&Context::of_target(target, self.json)).await
+        self.value.command().run(&Context::of_target(target, self.json)).await
     }
 
     /// Whether `--json` was given.
@@ -108,7 +224,7 @@ impl Command {
 
     /// Returns its words for a log: without payloads and values, which may be secrets.
     pub fn title(&self) -> String {
-        match self.value.subject() {
+        match self.value.command().subject() {
             Some(subject) => format!("{} {}", self.verb.name, shell_line(&[subject.to_owned()])),
             None => self.words.join(" "),
         }
@@ -134,7 +250,8 @@ impl Command {
 
     /// What has to be typed before it may take the quorum away: `kill n1`.
     pub fn phrase(&self) -> String {
-        self.words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ")
+        let phrase = self.words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ");
+        if phrase.len() <= PHRASE_BYTES_MAX { phrase } else { self.verb.name.to_owned() }
     }
 
     /// How long its effect lasts, if that can be chosen.
@@ -156,12 +273,21 @@ impl Command {
         if self.bound.is_some() {
             return;
         }
-        let parser = self.verb.parser().arg(json_option()).no_binary_name(true).args_override_self(true);
-        let arguments = self.words.iter().map(String::as_str).skip(self.verb.name.split(' ').count());
-        let given = parser.try_get_matches_from(arguments.chain(option.iter().copied()));
-        if let Ok(command) = given.and_then(|given| Command::new(self.verb, &given)) {
+        // Behind `--`, the option would be a value.
+        let options = self.arguments().take_while(|word| *word != "--");
+        let values = self.arguments().skip_while(|word| *word != "--");
+        if let Ok(command) = self.with_arguments(options.chain(option.iter().copied()).chain(values)) {
             *self = command;
         }
+    }
+
+    fn arguments(&self) -> impl Iterator<Item = &str> {
+        self.words.iter().map(String::as_str).skip(self.verb.name.split(' ').count())
+    }
+
+    fn with_arguments<'a>(&self, arguments: impl Iterator<Item = &'a str>) -> Result<Command, clap::Error> {
+        let parser = self.verb.parser().arg(json_option()).no_binary_name(true).args_override_self(true);
+        Command::new(self.verb, &parser.try_get_matches_from(arguments)?)
     }
 }
 

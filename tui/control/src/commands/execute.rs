@@ -32,19 +32,19 @@ pub trait Execute: clap::Args + Send + Sync + 'static {
         None
     }
 
-    /// How the console asks before it runs the command.
-    fn confirmation(&self) -> Confirmation {
-        if Self::IMPACT == Impact::ReadOnly { Confirmation::None } else { Confirmation::Live }
+    /// Whether the console asks first. Only a change that takes nothing away runs at once.
+    fn asks(&self) -> bool {
+        true
     }
 
-    /// Describes what it would do, from what the console knows. The console refuses any command for which this fails.
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview::default())
+    /// Whether these arguments make a changing command a mere list.
+    fn only_reads(&self) -> bool {
+        false
     }
 
-    /// Reads what the command would affect, without changing it. [`Confirmation::Bound`] requires this.
-    fn bind(&self, _: &Context) -> impl Future<Output = Result<Bound<Self>, Failure>> {
-        async { Err("this command has no question that reads the cluster".into()) }
+    /// Refuses arguments that work only in a shell.
+    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
+        Ok(())
     }
 
     /// Runs it and waits until it is done. Dropping the future stops it.
@@ -84,50 +84,6 @@ pub enum Shown {
     Page,
     /// It opens a page, and stops when the operator leaves that page.
     Followed,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Confirmation {
-    /// The command takes nothing away, and runs at once.
-    None,
-    /// The question is [`Execute::preview`], and follows the cluster while it is open.
-    Live,
-    /// The question, and the command that a yes runs, come from [`Execute::bind`].
-    Bound,
-}
-
-/// A question, and the command that affects only what the question shows.
-#[derive(Debug)]
-pub struct Bound<C> {
-    pub preview: Preview,
-    pub command: C,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Preview {
-    pub question: String,
-    /// The quorum, or the jobs, as they are.
-    pub now: String,
-    /// The same after the command.
-    pub after: String,
-    /// The effect on jobs.
-    pub note: String,
-    pub undo: String,
-    /// The options that bind the same command on the command line to what the question shows.
-    pub binding: Vec<String>,
-    /// The cluster would have no quorum.
-    pub loses_quorum: bool,
-    /// The leader would lose its process or its quorum.
-    pub hits_leader: bool,
-    /// It would delete everything of a kind, such as all keys.
-    pub deletes_all: bool,
-}
-
-impl Preview {
-    /// Whether the operator has to type a phrase instead of `y`.
-    pub fn needs_phrase(&self) -> bool {
-        self.loses_quorum || self.deletes_all
-    }
 }
 
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 //!
 //! The command line and the console parse the same words into the same [`Command`], and run it in their own process.
 //!
-//! To add a command, write a file with its arguments and their [`Execute`], and add a line to [`VERBS`]. Help, parser, palette,
-//! dialog and read-only mode follow from it.
+//! To add a command, write a file with its arguments and their [`Execute`], and add a line to [`VERBS`]. A change also
+//! needs its [`preview`]. Help, parser, palette, dialog, `--dry-run` and read-only mode follow from it.
 
 pub mod child;
 pub mod cluster;
@@ -11,6 +11,10 @@ pub(crate) mod command;
 pub mod condition;
 mod context;
 pub mod execute;
+mod merge;
+pub mod operation;
+pub mod preview;
+pub mod shell;
 mod verb;
 
 /// Commands that cause faults, and the one that ends them.
@@ -31,6 +35,7 @@ mod group_effect;
 pub mod jobs {
     pub mod cancel;
     pub mod change_job;
+    mod dependents;
     pub mod event;
     pub mod filter;
     pub mod limit;
@@ -62,61 +67,67 @@ pub use self::{
     cluster::{Cluster, Node},
     command::Command,
     condition::Condition,
-    execute::{
-        ANYBODY, ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
-    },
+    execute::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, Shown, roles},
+    merge::Merge,
+    preview::{Bound, BoundPreview, Difference, LivePreview, Preview},
     verb::Verb,
 };
 
 /// The commands of this crate, which scenarios also run. The program adds its own to them.
 pub static VERBS: &[Verb] = &[
-    Verb::of::<cancel::Cancel>(
+    Verb::bound::<cancel::Cancel>(
         "cancel",
         "Cancel jobs, e.g. `cancel 17`, or all that match: `cancel --queue mail --state available`",
     ),
-    Verb::of::<retry::Retry>(
+    Verb::bound::<retry::Retry>(
         "retry",
         "Retry jobs now, e.g. `retry 17`, or all that match: `retry --state discarded --handler mail`",
     ),
-    Verb::of::<change_job::Terminate>("terminate", "Cancel jobs at once, without waiting for their workers"),
-    Verb::of::<change_job::Suspend>(
+    Verb::bound::<change_job::Terminate>("terminate", "Cancel jobs at once, without waiting for their workers"),
+    Verb::bound::<change_job::Suspend>(
         "suspend",
         "Keep waiting jobs from starting, e.g. `suspend 17` or `suspend --handler mail`",
     ),
-    Verb::of::<change_job::Unsuspend>("unsuspend", "Let suspended jobs start"),
-    Verb::of::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish"),
-    Verb::of::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start"),
-    Verb::of::<pause::Resume>("resume", "Resume a paused queue"),
-    Verb::of::<limit::Limit>(
+    Verb::bound::<change_job::Unsuspend>("unsuspend", "Let suspended jobs start"),
+    Verb::bound::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish"),
+    Verb::live::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start"),
+    Verb::live::<pause::Resume>("resume", "Resume a paused queue"),
+    Verb::bound::<limit::Limit>(
         "limit",
-        "Limit how many jobs of a queue run, start or wait, e.g. `limit mail --running 5 --rate 100/1m`",
+        "Limit how many jobs of a queue run, start or wait, e.g. `limit mail --merge --rate 100/1m`",
     ),
-    Verb::of::<event::Event>("event", "Unblock the jobs that wait for an event"),
-    Verb::of::<purge::Purge>(
+    Verb::live::<event::Event>("event", "Unblock the jobs that wait for an event"),
+    Verb::bound::<purge::Purge>(
         "purge",
         "Delete finished jobs, e.g. `purge --queue mail --state completed --older-than 1h`",
     ),
-    Verb::of::<restart::Restart>("restart", "Restart one local node"),
-    Verb::of::<add::Add>("add", "Add a node: start one here, or join one that is already running"),
-    Verb::of::<remove::Remove>("remove", "Remove a node from the cluster"),
-    Verb::of::<transfer::Transfer>("transfer", "Move leadership to another node"),
-    Verb::of::<drain::Drain>("drain", "Move all replicas off a node, in a cluster with several groups"),
-    Verb::of::<move_replica::Move>(
+    Verb::live::<restart::Restart>("restart", "Restart one local node").on_nodes(),
+    Verb::live::<add::Add>("add", "Add a node: start one here, or join one that is already running"),
+    Verb::live::<remove::Remove>("remove", "Remove a node from the cluster").on_nodes(),
+    Verb::live::<transfer::Transfer>("transfer", "Move leadership to another node"),
+    Verb::live::<drain::Drain>("drain", "Move all replicas off a node, in a cluster with several groups").on_nodes(),
+    Verb::live::<move_replica::Move>(
         "move",
         "Move a replica of a group to another node, e.g. `move 7 n1 n4`; `transfer` moves its leader",
     ),
-    Verb::of::<snapshot::Snapshot>("snapshot", "Snapshot a node's state and compact its log"),
-    Verb::of::<kill::Kill>("kill", "Kill a node abruptly (like kill -9)"),
-    Verb::of::<Timed<cut::Cut>>("cut", "Partition the network, e.g. `cut n1,n2 / n3,n4,n5` or `cut n4`"),
-    Verb::of::<Timed<link::Link>>(
+    Verb::live::<snapshot::Snapshot>("snapshot", "Snapshot a node's state and compact its log"),
+    Verb::live::<kill::Kill>("kill", "Kill nodes abruptly (like kill -9), e.g. `kill leader` or `kill n1 n2`")
+        .on_nodes(),
+    Verb::live::<Timed<cut::Cut>>("cut", "Partition the network, e.g. `cut n1,n2 / n3,n4,n5` or `cut n4`")
+        .alias("partition")
+        .on_nodes(),
+    Verb::live::<Timed<link::Link>>(
         "link",
         "Add latency, loss, duplicates or reordering between two nodes, or let their link flap",
-    ),
-    Verb::of::<Timed<disk::Disk>>("disk", "Slow down or fail a node's disk"),
-    Verb::of::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)").alias("pause-node"),
-    Verb::of::<Timed<clock::Clock>>("clock", "Skew a node's clock"),
-    Verb::of::<timeout::Timeout>("timeout", "Expire a node's election timeout now, so that it starts an election"),
-    Verb::of::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id"),
+    )
+    .on_nodes(),
+    Verb::live::<Timed<disk::Disk>>("disk", "Slow down or fail a node's disk").on_nodes(),
+    Verb::live::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)")
+        .on_nodes()
+        .alias("pause-node"),
+    Verb::live::<Timed<clock::Clock>>("clock", "Skew a node's clock").on_nodes(),
+    Verb::live::<timeout::Timeout>("timeout", "Expire a node's election timeout now, so that it starts an election"),
+    Verb::live::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id").on_nodes(),
 ];
 
 #[cfg(test)]

@@ -118,7 +118,10 @@ impl Terminal {
 
     /// Fails if the terminal does not answer.
     pub fn probe(&self) -> Result<(), String> {
-        self.run(self.kind.probe, "", None).map(drop)
+        self.run(self.kind.probe, "", None).map(drop).map_err(|why| match self.kind.minimum_version {
+            Some(version) => format!("expected a running {} {version} or newer ({why})", self.kind.name),
+            None => why,
+        })
     }
 
     pub fn name(&self) -> &'static str {

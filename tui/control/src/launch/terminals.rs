@@ -18,6 +18,8 @@ pub struct Kind {
     pub program: &'static str,
     /// Succeeds if the terminal can be used.
     pub probe: &'static str,
+    /// Older versions fail the probe.
+    pub minimum_version: Option<&'static str>,
     /// Whether it keeps a tab whose command has ended.
     pub keeps_ended: bool,
     pub tab: Commands,
@@ -95,6 +97,7 @@ pub const KINDS: [Kind; 4] = [
         address: Address::Word("TMUX"),
         program: "tmux -S {at}",
         probe: "display-message -p x",
+        minimum_version: None,
         keeps_ended: false,
         tab: TMUX,
         pane: Commands {
@@ -113,6 +116,7 @@ pub const KINDS: [Kind; 4] = [
         address: Address::Variable("ZELLIJ_SESSION_NAME"),
         program: "zellij action",
         probe: "list-tabs",
+        minimum_version: Some("0.44"),
         keeps_ended: true,
         tab: ZELLIJ,
         pane: Commands {
@@ -129,6 +133,7 @@ pub const KINDS: [Kind; 4] = [
         address: Address::Variable("KITTY_LISTEN_ON"),
         program: "kitty @",
         probe: "ls",
+        minimum_version: None,
         keeps_ended: true,
         tab: KITTY,
         pane: Commands {
@@ -142,6 +147,7 @@ pub const KINDS: [Kind; 4] = [
         address: Address::Own,
         program: "tmux -L {at}",
         probe: "-V",
+        minimum_version: None,
         keeps_ended: false,
         tab: OWN_TMUX,
         pane: Commands {
@@ -171,6 +177,7 @@ const WEZTERM: Kind = Kind {
     address: Address::Variable("WEZTERM_UNIX_SOCKET"),
     program: "wezterm cli",
     probe: "list",
+    minimum_version: None,
     keeps_ended: false,
     tab: WEZTERM_TAB,
     pane: Commands { open: &["split-pane --right --cwd {dir} -- {command}"], ..WEZTERM_TAB },

@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, mpsc},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, mpsc},
     time::{Duration, Instant},
 };
 
@@ -20,8 +20,10 @@ use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
 use crate::{
+    caller::{Caller, Sink},
     cluster::{Target, one_node},
     commands::Command,
+    submission::{Step, Told},
 };
 
 /// As in the simulator. A node whose executor is on may run these jobs before a worker of the scenario claims them.
@@ -227,8 +229,26 @@ impl Clients {
 
     /// Runs a command of the operator as a request. It finds the leader by itself.
     pub(super) fn operate(&mut self, command: Command, target: Target) {
-        let running = self.running.clone();
+        self.send(self.run(command, target));
+    }
+
+    /// Runs `raftdeck submit` as a request, whose outcome may be unknown.
+    pub(super) fn submit_command(&mut self, command: Command, target: Target) {
+        let ending = Arc::new(Ending::default());
+        let run = self.run(command, Target { caller: Caller::Capturing(ending.clone()), ..target });
         self.send(async move {
+            let reply = run.await;
+            match ending.0.get() {
+                Some(Told::Unknown(why)) => Err(Status::unknown(why)),
+                Some(done @ Told::Done { .. }) => Ok(format!("{done:?}")),
+                Some(Told::Refused(_)) | None => reply,
+            }
+        });
+    }
+
+    fn run(&self, command: Command, target: Target) -> impl Future<Output = Reply> + use<> {
+        let running = self.running.clone();
+        async move {
             let _running = running;
             // It may start a process, which blocks. It has a runtime of its own, because it may outlive that of the scenario.
             let run = tokio::task::spawn_blocking(move || {
@@ -237,7 +257,23 @@ impl Clients {
             });
             let done = run.await.map_err(|error| Status::unknown(error.to_string()))?;
             done.map(|outcome| outcome.text).map_err(|failure| Status::aborted(failure.message()))
-        });
+        }
+    }
+}
+
+/// Keeps how a submit has ended, and none of its output.
+#[derive(Debug, Default)]
+struct Ending(OnceLock<Told>);
+
+impl Sink for Ending {
+    fn write(&self, _: &[u8]) {}
+
+    fn progress(&self, _: String) {}
+
+    fn submit_step(&self, step: Step) {
+        if let Step::Ended(told) = step {
+            self.0.get_or_init(|| told);
+        }
     }
 }
 

@@ -24,7 +24,7 @@ use raftdeck_scenario::{
 };
 
 use self::real::Real;
-use crate::cluster::Target;
+use crate::{cluster::Target, verbs::Verbs};
 
 /// An interrupted scenario ends within this time: its last command may wait for a node.
 const END_WITHIN: Duration = Duration::from_secs(20);
@@ -33,11 +33,12 @@ const END_WITHIN: Duration = Duration::from_secs(20);
 /// was found instead. If this call is given up, the scenario ends before the next command.
 pub async fn play(
     target: &Target,
+    verbs: Verbs,
     lines: Vec<Line>,
     mut report: impl FnMut(&Line) + Send + 'static,
 ) -> Result<(), String> {
     let (_interrupt, running) = Interrupt::new();
-    let mut player = Player::new(Real::new(target.clone(), Arc::clone(&running.interrupted)));
+    let mut player = Player::new(Real::new(target.clone(), verbs, Arc::clone(&running.interrupted)));
     let run = move || {
         let _running = running;
         lines.iter().try_for_each(|line| {

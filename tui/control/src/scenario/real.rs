@@ -14,6 +14,7 @@ use std::{
 use futures_util::future::join_all;
 use raftdeck_scenario::{
     group_rows::{GroupRow, GroupRows},
+    shell::ShellLine,
     statement::{ClockSetting, Condition, NodeAction, Request, Statement},
     world::{Answer, Nodes, Stop, World},
 };
@@ -34,6 +35,7 @@ use crate::{
     commands,
     launch::Folder,
     launch::bit_flip::flip_jobs,
+    verbs::Verbs,
 };
 
 /// The label of its faults, which every console shows.
@@ -51,10 +53,16 @@ const TAKEN_WITHIN: Duration = Duration::from_millis(500);
 /// How long a command waits for the answer that it needs, such as the session of its client.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
+/// How long a line that names the leader waits for one.
+const LEADER_WITHIN: Duration = Duration::from_secs(30);
+
 #[derive(Debug)]
 pub struct Real {
     pub(super) runtime: Handle,
     target: Target,
+    verbs: Verbs,
+    /// A line of the shell has injected a fault, so `heal` ends such faults too.
+    has_shell_faults: bool,
     pub(super) clients: Clients,
     started: Instant,
     /// The fault that applies to all links.
@@ -70,12 +78,14 @@ fn unexpected(found: impl Into<String>) -> Stop {
 }
 
 impl Real {
-    pub fn new(target: Target, interrupted: Arc<AtomicBool>) -> Real {
+    pub fn new(target: Target, verbs: Verbs, interrupted: Arc<AtomicBool>) -> Real {
         let runtime = Handle::current();
         Real {
             clients: Clients::new(runtime.clone(), target.credentials.clone()),
             runtime,
             target,
+            verbs,
+            has_shell_faults: false,
             started: Instant::now(),
             conditions: LinkFault::default(),
             load: None,
@@ -134,10 +144,39 @@ impl Real {
 
     /// Runs a command of the operator, in the words of the command line.
     fn operate(&self, words: &[&str]) -> Result<(), Stop> {
-        let command = commands::Command::parse(words.iter().copied()).map_err(Stop::Unexpected)?;
+        let mut command = self.verbs.parse(words).map_err(Stop::Unexpected)?;
         let target = self.target_now()?;
+        if command.names_leader() {
+            let until = Instant::now() + LEADER_WITHIN;
+            while self.view().leader().is_none() && Instant::now() < until {
+                self.sleep(LOOK_EVERY)?;
+            }
+            let cluster = self.runtime.block_on(commands::Cluster::gather(&target));
+            let resolved = cluster.and_then(|cluster| command.with_leader(&cluster, None));
+            command = resolved.map_err(|failure| unexpected(failure.message()))?;
+        }
         let done = self.runtime.block_on(command.run(&target)).map_err(|failure| unexpected(failure.message()))?;
         done.failed.map_or(Ok(()), |why| Err(Stop::Unexpected(why)))
+    }
+
+    /// Runs a line as a shell would. Only a submit to one node goes on in the background, as the statement `submit n1` does.
+    fn shell(&mut self, line: &ShellLine) -> Result<(), Stop> {
+        if !line.is_submit() {
+            self.has_shell_faults |= line.action.is_fault();
+            return self.operate(&line.words());
+        }
+        let node = line.value("--node").map(|name| self.view().row(name).map(Row::id)).transpose();
+        let node = node.map_err(Stop::Unexpected)?.flatten().map(NodeId);
+        let before = node.and_then(|node| self.last(node));
+        let command = self.verbs.parse(&line.words()).map_err(Stop::Unexpected)?;
+        self.clients.submit_command(command, self.target_now()?);
+        if let Some(node) = node {
+            return self.wait_until_taken(node, before);
+        }
+        while !self.clients.is_answered() {
+            self.sleep(LOOK_EVERY)?;
+        }
+        Ok(())
     }
 
     fn target_now(&self) -> Result<Target, Stop> {
@@ -163,12 +202,15 @@ impl Real {
 
     /// Ends the faults of a kind, on these nodes or on all.
     pub(super) fn heal(&self, nodes: &[NodeId], is_meant: impl Fn(&Fault) -> bool) -> Result<(), Stop> {
+        self.heal_listed(nodes, |fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant))
+    }
+
+    fn heal_listed(&self, nodes: &[NodeId], is_meant: impl Fn(&wire::Fault) -> bool) -> Result<(), Stop> {
         let view = self.view();
         let is_named = |row: &&Row| nodes.is_empty() || nodes.iter().any(|node| row.id() == Some(node.0));
         let heal = view.rows.iter().filter(is_named).filter_map(|row| {
             let faults = &row.status.as_ref()?.faults;
-            let is_it = |fault: &&wire::Fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant);
-            let ids: Vec<u64> = faults.iter().filter(is_it).map(|fault| fault.id).collect();
+            let ids: Vec<u64> = faults.iter().filter(|fault| is_meant(fault)).map(|fault| fault.id).collect();
             (!ids.is_empty()).then(|| one_node::heal(&self.target.credentials, &row.member.api, ids))
         });
         let healed: Result<Vec<_>, _> = self.runtime.block_on(join_all(heal)).into_iter().collect();
@@ -390,7 +432,13 @@ impl World for Real {
                 self.wait_until_taken(*node, before)?;
             }
             Statement::Cut { left, right, one_way, traffic: _ } => self.cut(left, right, *one_way)?,
-            Statement::Heal => self.heal(&[], |fault| matches!(fault, Fault::Cut(_) | Fault::OneWayCut(_)))?,
+            Statement::Shell(line) => self.shell(line)?,
+            Statement::Heal => {
+                self.heal(&[], |fault| matches!(fault, Fault::Cut(_) | Fault::OneWayCut(_)))?;
+                if self.has_shell_faults {
+                    self.heal_listed(&[], |fault| fault.label != LABEL)?;
+                }
+            }
             Statement::Network(condition) => self.network(*condition)?,
             Statement::Do(action, nodes) => self.do_to(*action, nodes)?,
             Statement::Clock(node, ClockSetting::Ahead(0)) => {

@@ -13,12 +13,12 @@ pub fn check(scenario: &Scenario) -> Result<(), ParseError> {
     })
 }
 
-/// Returns whether a scenario begins with `lead` or `until`. Any other one assumes a new cluster that has not elected a leader
+/// Returns whether a scenario begins with `lead`, `until` or a line of the shell. Any other one assumes a new cluster that has not elected a leader
 /// yet, as only the simulator has it.
 pub fn waits_for_leader(scenario: &Scenario) -> bool {
     let mut commands = scenario.lines.iter().filter_map(|line| line.command.as_ref());
     let first = commands.find(|command| !matches!(command, Statement::Cluster { .. } | Statement::Lesson(_)));
-    matches!(first, Some(Statement::Lead(_) | Statement::Until(..)))
+    matches!(first, Some(Statement::Lead(_) | Statement::Until(..) | Statement::Shell(_)))
 }
 
 /// A scenario that runs for less time than this relies on the fixed latencies of the simulator.

@@ -9,6 +9,7 @@ use crate::{
     caller::Caller,
     cluster::{Target, ready, temporary::Temporary},
     launch::{new_file, ports},
+    verbs::Verbs,
 };
 
 /// Only one cluster starts at a time, so that two clusters do not pick the same free ports.
@@ -37,10 +38,15 @@ pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String>
 }
 
 /// Runs a scenario as a test. `report` gets each command, with its values.
-pub async fn test(verb: &str, scenario: &Scenario, report: impl FnMut(&Line) + Send + 'static) -> Result<(), String> {
+pub async fn test(
+    verb: &str,
+    verbs: Verbs,
+    scenario: &Scenario,
+    report: impl FnMut(&Line) + Send + 'static,
+) -> Result<(), String> {
     check(scenario).map_err(|error| error.to_string())?;
     let cluster = start(verb, scenario).await?;
     // Nothing but the result is printed.
     let target = Target { caller: Caller::Silent, ..Target::of_folder(&cluster.folder) };
-    play(&target, scenario.lines.clone(), report).await
+    play(&target, verbs, scenario.lines.clone(), report).await
 }

@@ -1,15 +1,13 @@
 //! What people type and read: durations, times, sizes, tables, and the payloads of jobs.
 
+pub mod abbreviation;
 pub mod cells;
-pub mod certificates;
 pub mod excerpt;
 pub mod job;
 pub mod placement;
 pub mod row;
-pub mod schedules;
 pub mod table;
 pub mod tone;
-pub mod users;
 pub mod values;
 pub mod zone;
 

@@ -10,19 +10,33 @@ use super::{
     values::{date_time, now_ms, span_ms},
     zone::{Zone, age},
 };
+use crate::object::ObjectId;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Row {
     /// The cursor and the marks stay with it. A page may begin with it.
     pub id: String,
+    /// What an action on it changes. A cut link is a fault at each of its ends.
+    pub objects: Vec<ObjectId>,
+    /// Its object is paused, suspended, quiet or draining, so an action that toggles this undoes it.
+    pub is_held: bool,
     pub fields: Vec<(&'static str, Value, Tone)>,
-    /// Texts for commands and forms, unchanged. `y` copies `copy` or `command` in the list, and `content` on the page.
+    /// Texts for forms and filters, unchanged. `y` copies `copy` or `command` in the list, and `content` on the page.
     arguments: Vec<(&'static str, String)>,
 }
 
 impl Row {
     pub fn new(id: &impl ToString) -> Row {
         Row { id: id.to_string(), ..Row::default() }
+    }
+
+    pub fn of(mut self, object: impl Into<Option<ObjectId>>) -> Row {
+        self.objects.extend(object.into());
+        self
+    }
+
+    pub fn held(self, is_held: bool) -> Row {
+        Row { is_held, ..self }
     }
 
     pub fn toned(mut self, name: &'static str, value: impl Into<Value>, tone: Tone) -> Row {
@@ -67,6 +81,15 @@ impl Row {
             Some((value, _)) => value.brief(Zone::Utc, now_ms()),
         }
     }
+}
+
+/// The settings of an object, each with its name.
+pub type Values<const N: usize> = [(&'static str, Option<String>); N];
+
+/// Describes values in one line: `running 5, rate 100/1m`.
+pub fn describe_values<const N: usize>(values: Values<N>, if_none: &str) -> String {
+    let set = Vec::from_iter(values.into_iter().filter_map(|(name, value)| Some(format!("{name} {}", value?))));
+    if set.is_empty() { if_none.to_owned() } else { set.join(", ") }
 }
 
 /// Texts are as they came, and are made safe when they are drawn.

@@ -1,60 +1,77 @@
 //! The layout of rows on the command line. Each cell shows a field of a [`Row`]; numbers are aligned to the right, and no line is
 //! wider than the terminal.
 
-use serde_json::Value;
-
-use super::{cells, row::Row};
+use super::{abbreviation::abbreviate, cells, row::Row};
 
 pub struct Table<const N: usize> {
     /// The head of each column, and its field.
     pub columns: [(&'static str, &'static str); N],
     /// Shorter heads for a terminal that is too narrow.
     pub short: Option<[&'static str; N]>,
-    /// The columns that are then left out, in this order. At last, the cells of the first column are cut.
+    /// The columns that are then left out, in this order. At last, the widest texts are cut.
     pub optional: &'static [usize],
 }
 
 const GAP: usize = 2;
 
 impl<const N: usize> Table<N> {
-    /// Returns a row with the fields of a JSON object that the columns name.
-    pub fn row(&self, object: &Value) -> Row {
-        self.columns.iter().fold(Row::default(), |row, &(_, field)| match &object[field] {
-            Value::Null | Value::Bool(false) => row,
-            Value::Bool(true) => row.field(field, "yes"),
-            Value::String(text) => row.field(field, text.as_str()),
-            other => row.field(field, other.to_string()),
-        })
-    }
-
-    /// Formats JSON objects as rows.
-    pub fn of(&self, columns: Option<usize>, objects: &[Value]) -> String {
-        self.text(columns, &objects.iter().map(|object| self.row(object)).collect::<Vec<_>>())
-    }
-
     /// Formats rows under their heads, in lines of at most `columns` cells. A last line names the columns that were left out.
     pub fn text(&self, columns: Option<usize>, rows: &[Row]) -> String {
-        let rows = &Vec::from_iter(rows.iter().map(|row| self.columns.map(|(_, field)| row.cell(field))));
-        let columns = columns.unwrap_or(usize::MAX);
-        let heads = self.columns.map(|(head, _)| head);
-        let mut kept: Vec<usize> = (0..N).collect();
-        let whole = widths(&heads, rows);
-        if total(&whole, &kept) <= columns {
-            return draw(&heads, rows, &kept, &whole);
+        let layout = Layout {
+            heads: &self.columns.map(|(head, _)| head),
+            short: self.short.as_ref().map(|short| &short[..]),
+            optional: self.optional,
+        };
+        layout.text(columns, &self.columns.map(|(_, field)| field), rows)
+    }
+}
+
+/// The fields that a list shows, each with its weight. If not all fit, the heaviest is left out first, and one of weight 0 never.
+pub type Columns = &'static [(&'static str, u8)];
+
+/// Formats rows in the columns of a list of the console.
+pub fn weighted(columns: Columns, room: Option<usize>, rows: &[Row]) -> String {
+    let fields = Vec::from_iter(columns.iter().map(|(field, _)| *field));
+    let heads = Vec::from_iter(fields.iter().map(|field| field.to_uppercase()));
+    let mut optional = Vec::from_iter((0..columns.len()).filter(|at| columns[*at].1 > 0));
+    optional.sort_by_key(|at| std::cmp::Reverse(columns[*at].1));
+    Layout { heads: &Vec::from_iter(heads.iter().map(String::as_str)), short: None, optional: &optional }
+        .text(room, &fields, rows)
+}
+
+struct Layout<'a> {
+    heads: &'a [&'a str],
+    short: Option<&'a [&'a str]>,
+    optional: &'a [usize],
+}
+
+impl Layout<'_> {
+    fn text(&self, room: Option<usize>, fields: &[&str], rows: &[Row]) -> String {
+        let rows: &Vec<Vec<String>> =
+            &rows.iter().map(|row| fields.iter().map(|field| row.cell(field)).collect()).collect();
+        let room = room.unwrap_or(usize::MAX);
+        let mut kept: Vec<usize> = (0..fields.len()).collect();
+        let whole = widths(self.heads, rows);
+        if total(&whole, &kept) <= room {
+            return draw(self.heads, rows, &kept, &whole);
         }
-        let short = self.short.unwrap_or(heads);
-        let mut widths = widths(&short, rows);
+        let short = self.short.unwrap_or(self.heads);
+        let mut widths = widths(short, rows);
         let mut hidden = Vec::new();
         for column in self.optional {
-            if total(&widths, &kept) <= columns {
+            if total(&widths, &kept) <= room {
                 break;
             }
             kept.retain(|one| one != column);
-            hidden.push(heads[*column]);
+            hidden.push(self.heads[*column]);
         }
-        let excess = total(&widths, &kept).saturating_sub(columns);
-        widths[0] = widths[0].saturating_sub(excess).max(1);
-        let mut text = draw(&short, rows, &kept, &widths);
+        for _ in room..total(&widths, &kept) {
+            let texts = kept.iter().copied().filter(|column| !is_numeric(rows, *column));
+            if let Some(widest) = texts.max_by_key(|column| widths[*column]) {
+                widths[widest] = (widths[widest] - 1).max(1);
+            }
+        }
+        let mut text = draw(short, rows, &kept, &widths);
         if !hidden.is_empty() {
             text += &format!("\n({} hidden: terminal too narrow)", hidden.join(", "));
         }
@@ -62,24 +79,31 @@ impl<const N: usize> Table<N> {
     }
 }
 
-fn widths<const N: usize>(heads: &[&str; N], rows: &[[String; N]]) -> [usize; N] {
-    let width = |column: usize| rows.iter().map(|row| cells::width(&row[column])).max().unwrap_or(0);
-    std::array::from_fn(|column| width(column).max(heads[column].len()))
+fn widths(heads: &[&str], rows: &[Vec<String>]) -> Vec<usize> {
+    let width = |column: usize| rows.iter().map(|row| cells::width(&row[column])).fold(heads[column].len(), usize::max);
+    (0..heads.len()).map(width).collect()
 }
 
-fn total<const N: usize>(widths: &[usize; N], kept: &[usize]) -> usize {
+fn total(widths: &[usize], kept: &[usize]) -> usize {
     kept.iter().map(|column| widths[*column]).sum::<usize>() + GAP * kept.len().saturating_sub(1)
 }
 
-fn draw<const N: usize>(heads: &[&str; N], rows: &[[String; N]], kept: &[usize], widths: &[usize; N]) -> String {
+fn is_numeric(rows: &[Vec<String>], column: usize) -> bool {
     let is_number = |cell: &str| cell == "-" || cell.chars().all(|c| c.is_ascii_digit());
-    let is_numeric = |column: usize| !rows.is_empty() && rows.iter().all(|row| is_number(&row[column]));
-    let line = |row: [&str; N]| {
-        let padded = kept.iter().map(|&column| cells::fit(row[column], widths[column], is_numeric(column), '…'));
-        padded.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end().to_owned()
-    };
-    let body = rows.iter().map(|row| line(row.each_ref().map(String::as_str)));
-    std::iter::once(line(*heads)).chain(body).collect::<Vec<_>>().join("\n")
+    !rows.is_empty() && rows.iter().all(|row| is_number(&row[column]))
+}
+
+fn draw(heads: &[&str], rows: &[Vec<String>], kept: &[usize], widths: &[usize]) -> String {
+    let mut lines = vec![String::new(); 1 + rows.len()];
+    for &column in kept {
+        let right = is_numeric(rows, column);
+        let texts = Vec::from_iter(rows.iter().map(|row| &*row[column]));
+        let body = texts.iter().map(|text| abbreviate(text, &texts, widths[column], '…'));
+        for (line, text) in lines.iter_mut().zip([heads[column].to_owned()].into_iter().chain(body)) {
+            *line += &(cells::fit(&text, widths[column], right, '…') + &" ".repeat(GAP));
+        }
+    }
+    Vec::from_iter(lines.iter().map(|line| line.trim_end())).join("\n")
 }
 
 #[cfg(test)]

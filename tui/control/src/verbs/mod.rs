@@ -71,7 +71,6 @@ impl Verbs {
         self.parser.get_or_init(|| {
             let mut parser = clap::Command::new("raftdeck")
                 .disable_help_subcommand(true)
-                .args_override_self(true)
                 .arg(json_option())
                 .subcommands(self.subcommands());
             parser.build();

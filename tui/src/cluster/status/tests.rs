@@ -98,7 +98,11 @@ fn a_membership_change_needs_both_majorities() {
     let report = super::report(&view([changing(1), None, changing(3)]));
     assert_eq!((report.quorum.up, report.quorum.needed, report.quorum.ok), (1, 2, false));
     let words = report.text(None);
-    assert!(words.ends_with("no leader (term 4); NO QUORUM: 1 of 2 voters reach each other, 2 are needed"), "{words}");
+    assert!(
+        words
+            .ends_with("no leader (term 4); NO QUORUM: 1 of 2 voters reach each other and store entries, 2 are needed"),
+        "{words}"
+    );
 }
 
 #[test]
@@ -144,7 +148,7 @@ fn a_node_that_is_low_on_disk_space_is_named() {
     let view = view([Some(leader), None, None]);
     let words = super::Report { problems: view.findings(None), ..super::report(&view) }.text(None);
     assert!(
-        words.contains("\nn1: low on disk space: 90 MB free, the limit is 200 MB\n  run `raftdeck purge`"),
+        words.contains("\nn1: low on disk space: 90 MB free, the limit is 200 MB\n  delete other files"),
         "{words}"
     );
 }

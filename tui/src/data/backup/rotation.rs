@@ -1,6 +1,7 @@
 //! `backup --keep`: dated files in a folder, of which the oldest are deleted.
 //!
 //! Invariant: a backup is deleted only after a newer one is on the disk, and only if its name is one that this cluster's series gives.
+//! The last backup before the cluster started empty, or was recovered, is never deleted.
 
 use std::{
     fs::{self, DirBuilder},
@@ -11,6 +12,9 @@ use std::{
 
 use anyhow::Context as _;
 use raftdeck_control::text::{clock, day};
+use raftdeck_raft::{NodeId, Origin};
+use raftdeck_replica::storage::backup::read_header;
+use raftdeck_shared::wire::BackupHeader;
 use tempfile::NamedTempFile;
 
 use super::DRAFT_PREFIX;
@@ -32,6 +36,19 @@ pub(super) fn new_draft(folder: &Path) -> anyhow::Result<NamedTempFile> {
         }
     }
     Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(folder)?)
+}
+
+fn header_of(path: &Path) -> Option<BackupHeader> {
+    read_header(&mut fs::File::open(path).ok()?).ok()
+}
+
+/// Whether `next` may lack the history of an earlier backup. Releases up to 0.4.0 recorded no origin, but that of `next` has its time.
+fn begins_anew(earlier: &BackupHeader, next: &BackupHeader) -> bool {
+    let is_other_origin = match earlier.origin {
+        0 => earlier.jobs > 0 && next.origin > Origin::new(0, earlier.at_ms, NodeId(0)).id,
+        origin => origin != next.origin,
+    };
+    is_other_origin || next.index < earlier.index
 }
 
 /// The backups of one cluster in a folder.
@@ -62,8 +79,13 @@ impl Series {
             }
         }
         others.sort();
-        for path in others.iter().rev().skip(self.keep.saturating_sub(1)) {
-            fs::remove_file(path).with_context(|| path.display().to_string())?;
+        let surplus = (others.len() + 1).saturating_sub(self.keep);
+        others.push(written.to_owned());
+        for pair in others.windows(2).take(surplus) {
+            let path = &pair[0];
+            if !header_of(path).zip(header_of(&pair[1])).is_some_and(|(own, next)| begins_anew(&own, &next)) {
+                fs::remove_file(path).with_context(|| path.display().to_string())?;
+            }
         }
         Ok(())
     }
@@ -91,6 +113,26 @@ mod tests {
         series.prune(&own[0]).unwrap();
         assert_eq!(own.map(|path| path.exists()), [true, false, false, true]);
         assert!(foreign.iter().all(|path| path.exists()));
+    }
+
+    #[test]
+    fn the_last_backup_before_the_cluster_started_empty_stays() {
+        let day_ms = 86_400_000;
+        let founded = |at_ms| Origin::new(0, at_ms, NodeId(1)).id;
+        for first_origin in [0, founded(1)] {
+            let folder = tempfile::tempdir().unwrap();
+            let series = Series::new(folder.path(), "shop", 2);
+            let paths = [1, 2, 3, 4, 5, 6].map(|day| {
+                let origin = if day <= 2 { first_origin } else { founded(2 * day_ms + 1) };
+                let header =
+                    BackupHeader { origin, at_ms: day * day_ms, index: day, jobs: 1, ..BackupHeader::default() };
+                let path = series.path_at(header.at_ms);
+                fs::write(&path, raftdeck_replica::storage::backup::preface(&header)).unwrap();
+                series.prune(&path).unwrap();
+                path
+            });
+            assert_eq!(paths.map(|path| path.exists()), [false, true, false, false, true, true]);
+        }
     }
 
     #[test]

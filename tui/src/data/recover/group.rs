@@ -139,7 +139,11 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
     let source = match () {
         () if args.set_aside => RecoverySource::SetAside,
         () if args.empty || group.state == State::Lost => RecoverySource::Empty,
-        () if own.last > 0 => RecoverySource::Replica,
+        () if has_data(own) => RecoverySource::Replica,
+        () if replicas().any(|(_, its)| its.lacks_state) && !replicas().any(|(_, its)| has_data(its)) => {
+            let how = "start one that has, or stop them and run `raftdeck recover NODE --merge`";
+            return Err(format!("no node that answers has the state of group {number}: {how}").into());
+        }
         () if node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
         () => {
             let how = "start one that has, or begin the group again with --empty";
@@ -152,14 +156,14 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
         RecoverRequest { group: number, node: status.node, generation, source: source.into(), answering, trial: false };
     // A replica that answers, is whole, and has no more than this one hides nothing.
     let is_covered = |node: u64| {
-        let has_no_more = |its: &GroupStatus| its.last > 0 && !its.damaged && end(its) <= end(own);
+        let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && end(its) <= end(own);
         source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
     };
     let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
     let api = view.row(&name)?.member.api.clone();
     let passed_over = replicas()
         .filter(|(_, its)| {
-            its.last > 0 && !its.second_copy && (source != RecoverySource::Replica || end(its) > end(own))
+            has_data(its) && !its.second_copy && (source != RecoverySource::Replica || end(its) > end(own))
         })
         .max_by_key(|(status, its)| rank(group, status, its))
         .map(|(status, its)| (view.name_of(status.node), its.clone()));
@@ -265,7 +269,7 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }
         lines.extend((*corrupt_jobs > 0).then(|| format!("  {}", corrupt_line(*corrupt_jobs, corrupt_ids, is_done))));
-        if own.last > 0 && (source != RecoverySource::Replica || *corrupt_jobs > 0) {
+        if has_data(own) && (source != RecoverySource::Replica || *corrupt_jobs > 0) {
             lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
         }
         if let Some((node, its)) = passed_over {
@@ -279,4 +283,8 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
         lines.extend(is_done.then(|| "  make a new backup now: an older one would give out lower tokens".into()));
         lines.join("\n")
     })
+}
+
+fn has_data(replica: &GroupStatus) -> bool {
+    replica.last > 0 && !replica.lacks_state
 }

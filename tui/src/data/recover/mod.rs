@@ -1,22 +1,26 @@
 //! `recover`: the way back when most nodes of a cluster are lost for good. A node that is left becomes a new cluster of one.
-//! `group` continues single groups instead, and `set_aside` reads what a node has given up.
+//! `group` continues single groups instead, `set_aside` reads what a node has given up, and `merge` rebuilds a state from several nodes.
 //!
 //! What only the lost nodes had is lost. So the command first says what the node has, and changes something only if that is
 //! accepted. The new cluster has another id: lost nodes that return can neither join nor disturb it.
 
 mod group;
+mod merge;
 mod set_aside;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
+    caller::{Buffer, Caller},
     cluster::{
-        ClusterArgs, Target,
+        Target,
         ready::{self, Answer},
     },
-    commands::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs},
+    commands::{
+        ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown,
+    },
     failure::Failure,
     launch::{Folder, new_cluster_id},
 };
@@ -33,7 +37,7 @@ use serde_json::json;
 use super::restore::{blocking, check_id, node_of_file};
 use crate::Out;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Recover {
     /// Surviving node to recover from. With --group, the default is the one with the newest log
     #[arg(required_unless_present = "group")]
@@ -50,6 +54,10 @@ pub struct Recover {
     /// Export the files that were set aside as a backup
     #[arg(long, value_name = "FILE", requires = "set_aside")]
     to: Option<PathBuf>,
+    /// Rebuild the lost state of the stopped NODE from the corrupt files of several nodes. Name copies of their data directories, unless
+    /// `up` created them
+    #[arg(long, value_name = "DIR", num_args = 0.., conflicts_with_all = ["group", "set_aside"])]
+    merge: Option<Vec<PathBuf>>,
     /// Data directory of NODE, if `up` did not create it. To create a new cluster, also pass --cluster with a new file that
     /// lists only this node
     #[arg(long, value_name = "DIR")]
@@ -63,16 +71,51 @@ impl Execute for Recover {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it gives up data for good, and is run beside the files of a node");
+    const SHOWN: Shown = Shown::Page;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, self, &context.out).await?;
+        run(context, self, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
 }
 
-async fn run(cluster_args: &ClusterArgs, args: &Recover, out: &Out) -> Result<(), Failure> {
+impl BoundPreview for Recover {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        if let (Some(node), Some(_)) = (&self.node, &self.merge) {
+            let after = "each of these groups has a state again; logs and votes stay".to_owned();
+            let preview =
+                Preview::new(format!("Merge a state for {node}?"), "some groups lack their state".to_owned(), after);
+            return Ok(Bound::as_given(Preview { undo: "none needed".into(), ..preview }));
+        }
+        // Without these two options, the command only reports. It then ends with a refusal that names the first.
+        let trial = Recover { accept_data_loss: false, to: None, ..self.clone() };
+        let report = Arc::new(Buffer::default());
+        let ended = run(context, &trial, &Out::new(Caller::Capturing(report.clone()), false)).await;
+        let now = Vec::from_iter(report.text().lines()).join("; ");
+        if now.is_empty() {
+            ended?;
+        }
+        let source = self.node.as_deref().unwrap_or("the newest replica");
+        let after = match &self.to {
+            Some(file) => format!("{} is a backup of the files that were set aside", file.display()),
+            None if self.empty => "the groups continue without any data".to_owned(),
+            None => format!("only what {source} has is left"),
+        };
+        Ok(Bound::as_given(Preview {
+            undo: "none".into(),
+            ..Preview::new(format!("Recover from {source}?"), now, after)
+        }))
+    }
+}
+
+async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure> {
+    let cluster_args = &context.cluster_args;
     let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
-        return group::run(&Target::find(cluster_args)?, args, out).await;
+        return group::run(&context.target()?, args, out).await;
     };
     // The node may have left the cluster file.
     if let Some(data) = args.data.as_ref().filter(|data| args.set_aside && data.is_dir()) {
@@ -95,6 +138,14 @@ async fn run(cluster_args: &ClusterArgs, args: &Recover, out: &Out) -> Result<()
     let directory = Directory::open(&data)?;
     if args.set_aside {
         return set_aside::run((&file, &node.name), &directory, args.to.as_deref(), out);
+    }
+    if let Some(named) = &args.merge {
+        let mut others = named.clone();
+        if let Some(folder) = &folder {
+            let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| folder.home(other));
+            others.extend(homes.filter(|home| home.is_dir()));
+        }
+        return merge::run(&file, &node, &directory, &others, out);
     }
     if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
         let how = "start the nodes that are left, and name the groups without a quorum with --group";

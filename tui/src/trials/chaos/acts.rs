@@ -246,7 +246,10 @@ fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
     for group in view.groups() {
         let id = group.id.0;
         if group.state != State::Ok || !group.network.voters.outgoing.is_empty() {
-            return Some(format!("group {id} is not whole: {}", crate::cluster::groups::state(view, &group)));
+            return Some(format!(
+                "group {id} is not whole: {}",
+                raftdeck_control::read::groups::state(&|id| view.name_of(id.0), &group)
+            ));
         }
         let commit = *commits.entry(id).or_insert(group.commit);
         let statuses = members.iter().filter_map(|row| row.status.as_ref());

@@ -1,4 +1,4 @@
-//! `chaos --broken-minority`: faults that do not heal, and the check that the healthy majority keeps serving.
+//! `chaos --broken-minority`: faults that last, and the checks that the healthy majority keeps serving, and that the others return.
 //!
 //! A new kind of fault is a variant of [`Defect`]. The option and the seed take their choices from that list.
 
@@ -73,9 +73,16 @@ pub(super) struct Minority {
     pub(super) is_throwaway: bool,
 }
 
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Drawn {
+    pub(super) lasting: Vec<plan::Planned>,
+    /// Faults of other nodes, for when the broken ones are back.
+    pub(super) afterwards: Vec<plan::Planned>,
+}
+
 impl Minority {
     /// Draws faults for as many nodes as each group can lose, wherever its replicas are.
-    pub(super) fn draw(&self, seed: u64, view: View) -> Result<Vec<plan::Planned>, Failure> {
+    pub(super) fn draw(&self, seed: u64, view: View) -> Result<Drawn, Failure> {
         if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
             return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
         }
@@ -89,7 +96,7 @@ impl Minority {
         Ok(self.draw_among(seed, &nodes, leader.as_deref(), (voters.min(nodes.len()) - 1) / 2))
     }
 
-    fn draw_among(&self, seed: u64, nodes: &[String], leader: Option<&str>, count: usize) -> Vec<plan::Planned> {
+    fn draw_among(&self, seed: u64, nodes: &[String], leader: Option<&str>, count: usize) -> Drawn {
         let mut random = StdRng::seed_from_u64(seed);
         let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
         order.shuffle(&mut random);
@@ -104,7 +111,8 @@ impl Minority {
             let kind = defects.choose(&mut random).expect("there are defects").kind();
             plan::Planned { kind, commands: plan::commands(kind, &[&[*node], healthy].concat(), &mut random) }
         });
-        faults.collect()
+        let cut = |node| plan::Planned { kind: Kind::Cut, commands: vec![format!("cut {node} --for 1m")] };
+        Drawn { lasting: faults.collect(), afterwards: healthy.iter().take(count).map(cut).collect() }
     }
 
     /// The options that repeat the run.
@@ -218,8 +226,8 @@ mod tests {
         let nodes: Vec<String> = (1..=5).map(|id| format!("n{id}")).collect();
         let mut kinds = BTreeSet::new();
         for seed in 0..50 {
-            let faults = minority.draw_among(seed, &nodes, Some("n1"), 2);
-            assert_eq!(faults, minority.draw_among(seed, &nodes, Some("n1"), 2));
+            let faults = minority.draw_among(seed, &nodes, Some("n1"), 2).lasting;
+            assert_eq!(faults, minority.draw_among(seed, &nodes, Some("n1"), 2).lasting);
             assert_eq!(faults.len(), 2);
             for line in faults.iter().flat_map(|fault| &fault.commands).filter(|line| !line.starts_with(plan::FLIP)) {
                 Command::parse(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));

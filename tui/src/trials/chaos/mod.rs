@@ -19,7 +19,9 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     cluster::{ClusterArgs, Target, temporary::Temporary},
-    commands::{ActionKind, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles},
+    commands::{
+        ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
+    },
     failure::Failure,
     launch::{new_file, ports},
     signals::Signals,
@@ -86,17 +88,35 @@ impl Execute for Chaos {
     const RUNS: Runs = Runs::InChild;
     const SHOWN: Shown = Shown::Page;
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            after: "nodes are killed and cut off until it ends".into(),
-            loses_quorum: true,
-            ..Preview::default()
-        })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         run(&context.cluster_args, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Chaos {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let question = format!("Inject random faults for {}?", values::format_duration(self.length));
+        if let Some(nodes) = self.nodes {
+            return Ok(Bound::as_given(Preview::new(
+                question,
+                format!("a throwaway cluster of {nodes} is started"),
+                "that cluster is removed",
+            )));
+        }
+        let cluster = Cluster::gather(&context.target()?).await?;
+        Ok(Bound::as_given(Preview {
+            loses_quorum: true,
+            ..Preview::new(
+                question,
+                cluster.describe(&cluster.network),
+                format!("nodes are killed and cut off until it ends, under {} test jobs a second", self.rate),
+            )
+        }))
     }
 }
 

@@ -40,7 +40,7 @@ use super::{
     acts::{Begun, Operator, STATUS_WITHIN, look, rest, whole},
     audit::{self, Finished},
     checks::{Checked, Checks},
-    minority::{self, Minority, Probes},
+    minority::{self, Drawn, Minority, Probes},
     plan::{self, Kind, Planned, Round},
 };
 use crate::Out;
@@ -159,9 +159,9 @@ pub(super) async fn run(
         started_at_ms: now_ms(),
         ..Record::default()
     };
-    let lasting = match &settings.minority {
+    let Drawn { lasting, afterwards } = match &settings.minority {
         Some(minority) => minority.draw(settings.seed, view.clone())?,
-        None => Vec::new(),
+        None => Drawn::default(),
     };
     let probes = Probes::default();
     let mut rounds = Rounds::new(target, &view, settings, out)?;
@@ -187,10 +187,10 @@ pub(super) async fn run(
         let faults = async {
             let Some(minority) = &settings.minority else { return jobs.during(&checks, rounds.run()).await };
             rounds.inject_lasting(&lasting).await?;
+            let queues = queues(record.groups);
+            let probe_for = |length| probes.run(target, record.groups, &queues, length, minority.max_outage);
             let serving = async {
-                let queues = queues(record.groups);
-                let probing = probes.run(target, record.groups, &queues, settings.length, minority.max_outage);
-                jobs.during(&checks, probing).await?;
+                jobs.during(&checks, probe_for(settings.length)).await?;
                 out.note("the minority stays broken until the last jobs have ended")?;
                 jobs.drain().await;
                 Ok::<_, Failure>(())
@@ -200,7 +200,17 @@ pub(super) async fn run(
                 why = minority::renew(target, &lasting) => rounds.violated(format!("cannot renew {}", why.message())),
             }
             rounds.repair().await;
-            rounds.await_leaders().await
+            rounds.await_leaders().await?;
+            tokio::select! {
+                // The probes end only with a violation.
+                probed = probe_for(Duration::MAX) => return probed,
+                back = whole(target, settings.recover_within) => if let Err(why) = back {
+                    rounds.violated(format!("a broken node has not come back: {}", why.message()));
+                    return Ok(());
+                },
+            }
+            rounds.inject_lasting(&afterwards).await?;
+            probe_for(Duration::ZERO).await
         };
         let done = tokio::select! {
             done = faults => done,

@@ -5,7 +5,8 @@
 //! when it came. A moment of the past is the facts that are not after it, and nothing else.
 //!
 //! To go to a moment, the last checkpoint before it is taken, and the facts from there. The history of a running cluster is
-//! bounded, and the oldest facts go in whole stretches from checkpoint to checkpoint. That of a recording is whole.
+//! bounded: when it is full it is [thinned](super::thinning), and old facts go in whole stretches from checkpoint to checkpoint.
+//! That of a recording is whole.
 //!
 //! Laws:
 //! - a world of the past is made by the same function as the live one. A fact that comes late is also given to the checkpoints
@@ -14,14 +15,17 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_scenario::action::ActionKind;
-use raftdeck_shared::wire::{Role, observation::What};
+use raftdeck_shared::wire::observation::What;
 
+use super::{
+    mark::{Mark, mark},
+    thinning::{self, AROUND_SHOWN_MS, Candidate},
+};
 use crate::world::{
     NODES_MAX, World,
-    event_text::{Weight, weigh},
     events::Stamp,
     fact::{Fact, NodeMsg, Record, Time},
+    traffic,
 };
 
 /// How far back the history of a running cluster goes.
@@ -36,24 +40,14 @@ const KEPT_SIMULATED_BYTES: usize = 96 << 20;
 /// A checkpoint is made after so many facts: the most that one step back has to take again.
 const CHECKPOINT_EVERY: u64 = 8192;
 
+/// Most checkpoints in the thinned part of a history.
+const THINNED_CHECKPOINTS: u64 = 6;
+
 /// Most checkpoints of a recording. In a long one they are further apart.
 const CHECKPOINTS_MAX: u64 = 48;
 
 /// Both ends of a link report a fault, and so does the command that sets it: within this time they are one turn.
 const SAME_FAULT_MS: u64 = 250;
-
-/// How much a record matters to an operator who goes through time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
-    Nothing,
-    /// An observation that has no line of its own in the events pane.
-    Seen,
-    Event,
-    /// A fault, a command of the operator, or a role that changed.
-    Turn,
-    /// A law was broken.
-    Broken,
-}
 
 /// A place in hybrid time. Facts with the same stamp are in the order in which they came.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,6 +94,9 @@ pub struct History {
     checkpoints: VecDeque<(u64, World)>,
     checkpoint_every: u64,
     bytes: usize,
+    bytes_since_checkpoint: usize,
+    /// The moment that is on the screen, as unix time. It does not expire, and is thinned last.
+    pub shown_ms: Option<u64>,
     /// Older records are dropped, and the oldest if there are more bytes.
     max_ms: u64,
     max_bytes: usize,
@@ -149,6 +146,8 @@ impl History {
             checkpoints: VecDeque::from([(0, world)]),
             checkpoint_every: CHECKPOINT_EVERY,
             bytes: 0,
+            bytes_since_checkpoint: 0,
+            shown_ms: None,
             max_ms,
             max_bytes,
             broken: 0,
@@ -169,9 +168,11 @@ impl History {
         Some((self.records.front()?.time(), self.records.back()?.time()))
     }
 
-    /// Adds a record, and returns its position. `after` is the live world, which has taken it.
-    pub fn push(&mut self, record: Record, after: &World) -> u64 {
-        self.bytes += weight(&record.fact);
+    /// Adds a record, and returns its moment. `after` is the live world, which has taken it.
+    pub fn push(&mut self, record: Record, after: &World) -> Moment {
+        let bytes = weight(&record.fact);
+        self.bytes += bytes;
+        self.bytes_since_checkpoint += bytes;
         let now_ms = record.at.run_ms;
         let broken = after.checks.broken.len();
         let mark = match mark(&record.fact) {
@@ -193,12 +194,57 @@ impl History {
         }
         self.records.insert(place, Kept { moment, applied_at, record, mark });
         // Large facts fill the history before a checkpoint is due, and it is cut only at checkpoints.
-        let is_filling = self.checkpoints.len() == 1 && self.bytes > self.max_bytes / 2;
+        let is_filling = self.bytes_since_checkpoint > self.max_bytes / 6;
         if is_filling || self.end() >= self.checkpoints.back().map_or(0, |(at, _)| *at) + self.checkpoint_every {
             self.checkpoints.push_back((self.end(), after.clone()));
+            self.bytes_since_checkpoint = 0;
         }
-        self.drop_old(now_ms);
-        position
+        let is_full = self.bytes > self.max_bytes;
+        if is_full {
+            self.thin();
+        }
+        self.drop_old(now_ms, if is_full { self.thinned_bytes() } else { self.max_bytes });
+        moment
+    }
+
+    /// The size to which a full history shrinks.
+    fn thinned_bytes(&self) -> usize {
+        self.max_bytes / 4 * 3
+    }
+
+    /// Drops the facts of least worth. The newest stretches stay whole and keep their positions: a recording or the search of a
+    /// simulation may not have come to them yet.
+    fn thin(&mut self) {
+        let Some(&(whole_from, _)) = self.checkpoints.iter().nth_back(1) else { return };
+        let older = self.records.range(..(whole_from - self.first) as usize);
+        let candidates = Vec::from_iter(older.map(|Kept { moment, record, mark, .. }| Candidate {
+            at_ms: moment.at_ms(),
+            fact: &record.fact,
+            mark: *mark,
+            bytes: weight(&record.fact),
+        }));
+        let is_dropped = thinning::choose(&candidates, self.shown_ms, self.bytes - self.thinned_bytes());
+        let first = self.first;
+        let dropped_from =
+            |position: u64| is_dropped.iter().skip((position - first) as usize).filter(|is| **is).count() as u64;
+        self.first += dropped_from(first);
+        for (position, _) in &mut self.checkpoints {
+            *position += dropped_from(*position);
+        }
+        let mut is_dropped = is_dropped.into_iter();
+        self.records.retain(|_| is_dropped.next() != Some(true));
+        self.bytes = self.records.iter().map(|kept| weight(&kept.record.fact)).sum();
+
+        // A checkpoint takes as much memory as thousands of facts, so stretches that have become short are joined.
+        let stretch_min = self.records.len() as u64 / THINNED_CHECKPOINTS;
+        let mut next_from = 0;
+        self.checkpoints.retain(|(position, _)| {
+            let stays = *position >= next_from.min(whole_from);
+            if stays {
+                next_from = position + stretch_min;
+            }
+            stays
+        });
     }
 
     /// Whether a record is about a fault that another record has just told of.
@@ -217,10 +263,14 @@ impl History {
     }
 
     /// Drops the oldest stretches up to a checkpoint, while there is too much, or the newest record of a stretch is too old.
-    fn drop_old(&mut self, now_ms: u64) {
+    fn drop_old(&mut self, now_ms: u64, max_bytes: usize) {
         while let Some(upto) = self.checkpoints.get(1).map(|(at, _)| *at) {
-            let newest = self.at(upto.saturating_sub(1)).map_or(now_ms, |newest| newest.applied_at.run_ms);
-            if self.bytes <= self.max_bytes && now_ms.saturating_sub(newest) <= self.max_ms {
+            let has_expired = self.at(upto.saturating_sub(1)).is_none_or(|newest| {
+                let is_before_shown = |shown_ms| newest.moment.at_ms().saturating_add(AROUND_SHOWN_MS) < shown_ms;
+                now_ms.saturating_sub(newest.applied_at.run_ms) > self.max_ms
+                    && self.shown_ms.is_none_or(is_before_shown)
+            });
+            if self.bytes <= max_bytes && !has_expired {
                 return;
             }
             self.checkpoints.pop_front();
@@ -241,6 +291,9 @@ impl History {
         let stamp = match &record.fact {
             Fact::Node(slot, NodeMsg::Observed(o)) => {
                 Stamp::of(o).max(self.members.get(slot.0).copied().unwrap_or_default())
+            }
+            Fact::Node(slot, NodeMsg::Sent(message)) => {
+                traffic::stamp(message).max(self.members.get(slot.0).copied().unwrap_or_default())
             }
             _ => now,
         };
@@ -300,6 +353,11 @@ impl History {
         self.records.get(usize::try_from(position.checked_sub(self.first)?).ok()?)
     }
 
+    /// The fact at a position, with its mark.
+    pub(super) fn fact(&self, position: u64) -> Option<(&Fact, Mark)> {
+        self.at(position).map(|kept| (&kept.record.fact, kept.mark))
+    }
+
     /// The time and the moment of a record.
     pub fn place(&self, position: u64) -> Option<(Time, Moment)> {
         self.at(position).map(|kept| (kept.time(), kept.moment))
@@ -346,29 +404,10 @@ fn weight(fact: &Fact) -> usize {
         }
 }
 
-fn mark(fact: &Fact) -> Mark {
-    match fact {
-        Fact::Broken(_) => Mark::Broken,
-        Fact::Script { action: ActionKind::Comment | ActionKind::Request | ActionKind::Check, .. } => Mark::Event,
-        Fact::Script { .. } | Fact::Did { .. } => Mark::Turn,
-        Fact::Own(_, _) | Fact::Refused(_) | Fact::Node(_, NodeMsg::Dropped(_)) => Mark::Event,
-        Fact::Node(_, NodeMsg::Observed(o)) => match &o.what {
-            Some(What::DiskDamaged(_) | What::DiskRepaired(_) | What::FaultStarted(_) | What::FaultEnded(_)) => {
-                Mark::Turn
-            }
-            // A pre-candidate does not count: a node that is cut off asks for pre-votes twice a second.
-            Some(What::RoleChanged(new)) if matches!(new.role(), Role::Candidate | Role::Leader) => Mark::Turn,
-            _ => match weigh(o, false).1 {
-                Weight::Headline | Weight::Echo => Mark::Event,
-                Weight::Work | Weight::Detail => Mark::Seen,
-            },
-        },
-        _ => Mark::Nothing,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use raftdeck_scenario::action::ActionKind;
+
     use super::*;
     use crate::style::theme::Tone;
 
@@ -430,6 +469,40 @@ mod tests {
             assert!(first.run_ms == 0 || last.run_ms - first.run_ms >= KEPT_MS, "{first:?} {last:?}");
         }
         assert!(history.records.len() < 200, "{}", history.records.len());
+    }
+
+    /// Returns a history of an hour of routine facts, 50 a second, with a command of the operator at 10 s and at 3,300 s.
+    fn busy_hour(shown_ms: Option<u64>) -> History {
+        let world = World::default();
+        let shown_ms = shown_ms.map(|run_ms| record(run_ms, false).at.unix_ms);
+        let mut history = History { max_bytes: 2 << 20, shown_ms, ..History::of_live(world.clone()) };
+        for run_ms in (0..3_600_000).step_by(20) {
+            let mut record = record(run_ms, true);
+            if ![10_000, 3_300_000].contains(&run_ms) {
+                record.fact = Fact::Keys(crate::world::fact::Slot(0), None);
+            }
+            history.push(record, &world);
+            assert!(history.bytes <= history.max_bytes && history.checkpoints.len() <= 12);
+        }
+        history
+    }
+
+    fn kept_in(history: &History, run_ms: std::ops::Range<u64>) -> usize {
+        history.records.iter().filter(|kept| run_ms.contains(&kept.record.at.run_ms)).count()
+    }
+
+    #[test]
+    fn a_pause_keeps_its_moment_within_the_memory_bound() {
+        let history = busy_hour(Some(10_000));
+        assert_eq!(kept_in(&history, 0..20_000), 1000);
+        assert_eq!(texts(&history.world_at(history.position(history.moment_at(10_000)))), ["at 10000"]);
+    }
+
+    #[test]
+    fn routine_facts_are_dropped_before_a_fault() {
+        let history = busy_hour(None);
+        assert_eq!(kept_in(&history, 3_299_000..3_301_000), 100);
+        assert_eq!(kept_in(&history, 3_310_000..3_400_000), 0);
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! A moment of the past, shown instead of the present.
 
-use super::facts::{History, Moment};
-use crate::world::{World, fact::Time};
+use super::{
+    facts::{History, Moment},
+    replay::Replay,
+};
+use crate::world::{World, fact::Time, traffic::Stretched};
 
 /// Speeds of playing, in hundredths.
 const SPEEDS: [u64; 7] = [1, 10, 50, 100, 200, 500, 1000];
@@ -19,6 +22,8 @@ pub struct Playback {
     at_cms: u64,
     pub playing: bool,
     speed: usize,
+    /// Any move by hand ends it.
+    replay: Option<Replay>,
     /// When it was last moved by playing.
     pub moved_run_ms: u64,
 }
@@ -27,15 +32,18 @@ impl Playback {
     pub fn new(history: &History, run_ms: u64, now: Time) -> Playback {
         let upto = history.moment_at(run_ms);
         let position = history.position(upto);
-        Playback {
+        let mut playback = Playback {
             world: history.world_at(position),
             upto,
             position,
             at_cms: run_ms.saturating_mul(100),
             playing: false,
             speed: SPEED_NORMAL,
+            replay: None,
             moved_run_ms: now.run_ms,
-        }
+        };
+        playback.show(history, run_ms);
+        playback
     }
 
     pub fn at_ms(&self) -> u64 {
@@ -73,7 +81,35 @@ impl Playback {
         let by = now.run_ms.saturating_sub(self.moved_run_ms).saturating_mul(SPEEDS[self.speed]);
         self.moved_run_ms = now.run_ms;
         let at_cms = self.at_cms.saturating_add(by).min(end_ms.saturating_mul(100));
-        self.go(history, at_cms, history.moment_at(at_cms / 100));
+        let upto = history.moment_at(at_cms / 100);
+        let Some(mut replay) = self.replay.take() else { return self.go(history, at_cms, upto) };
+        if !replay.holds(by.div_ceil(100)) {
+            let has_messages = !self.world.traffic.is_empty();
+            if let Some(position) = replay.stop(history, self.position..history.position(upto), has_messages) {
+                self.show_record(history, position);
+            } else {
+                self.go(history, at_cms, upto);
+                self.playing = self.at_ms() < replay.until_ms.min(end_ms);
+            }
+        }
+        self.replay = self.playing.then_some(replay);
+    }
+
+    /// Plays slowly, and pauses at the end.
+    pub fn start_replay(&mut self, history: &History, replay: Replay) {
+        self.show(history, replay.from_ms);
+        self.replay = Some(replay);
+        self.speed = SPEED_NORMAL;
+        self.playing = true;
+    }
+
+    pub fn is_replaying(&self) -> bool {
+        self.replay.is_some()
+    }
+
+    /// The messages that travel while a replay holds time still.
+    pub fn stretched(&self) -> Option<Stretched> {
+        self.replay.as_ref()?.stretched()
     }
 
     pub fn show(&mut self, history: &History, run_ms: u64) {
@@ -88,8 +124,9 @@ impl Playback {
     }
 
     fn go(&mut self, history: &History, at_cms: u64, upto: Moment) {
+        self.replay = None;
         let position = history.position(upto);
-        if upto >= self.upto && self.position >= history.first {
+        if upto >= self.upto && self.position > history.first {
             history.forward(&mut self.world, self.position, position);
         } else {
             self.world = history.world_at(position);
@@ -101,11 +138,14 @@ impl Playback {
         self.world.now.unix_ms += passed;
     }
 
-    /// The history has a new record at this position. Applies it if it belongs to the moment that is shown.
-    pub fn add_record(&mut self, history: &History, position: u64) {
-        if history.place(position).is_some_and(|(_, moment)| moment <= self.upto) {
+    /// The history has a new record, and may have dropped others. Applies the new one if it belongs to the moment that is shown.
+    pub fn add_record(&mut self, history: &History, new: Moment) {
+        if new <= self.upto
+            && let Some(position) = history.position(new).checked_sub(1)
+            && history.place(position).is_some_and(|(_, moment)| moment == new)
+        {
             history.forward(&mut self.world, position, position + 1);
-            self.position += 1;
         }
+        self.position = history.position(self.upto);
     }
 }

@@ -1,7 +1,7 @@
 //! Recordings: the facts of a session, one JSON value a line, after a head line.
 //!
 //! ```json
-//! {"raftdeck":"recording","version":2}
+//! {"raftdeck":"recording","version":3}
 //! {"at":{"run_ms":0,"unix_ms":1790000000000},"fact":{"member":{"id":1,"name":"n1","api":"127.0.0.1:7101"}}}
 //! {"at":{"run_ms":15,"unix_ms":1790000000015},"fact":{"node":[0,{"observed":{"seq":7,"node":1,"what":{..},..}}]}}
 //! ```
@@ -41,8 +41,8 @@ const LINE_MAX: usize = 1 << 20;
 /// Most items that are read of a list.
 const LIST_MAX: usize = 4096;
 
-/// Version 1 was written by release 0.1: see [`old_recording`].
-const VERSION: u32 = 2;
+/// Version 1 was written by release 0.1: see [`old_recording`]. Version 2 lacks sent messages and the steps of submits.
+const VERSION: u32 = 3;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Head {

@@ -8,7 +8,7 @@ use raftdeck_control::text::span_ms;
 use raftdeck_scenario::observer::{Ending, Observer};
 use raftdeck_shared::wire::{Role, observation::What};
 
-use super::facts::Mark;
+use super::mark::Mark;
 use crate::{
     style::theme::Tone,
     world::fact::{Fact, NodeMsg, Record},
@@ -40,7 +40,7 @@ impl Stop {
     ];
 }
 
-fn observed(fact: &Fact) -> Option<&What> {
+pub(super) fn observed(fact: &Fact) -> Option<&What> {
     match fact {
         Fact::Node(_, NodeMsg::Observed(o)) => o.what.as_ref(),
         _ => None,

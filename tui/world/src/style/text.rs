@@ -6,11 +6,16 @@
 //! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
 pub use raftdeck_control::text::cells::{CHARS_MAX, clean, natural, width};
-use raftdeck_control::text::{cells, span_ms};
+use raftdeck_control::text::{abbreviation::abbreviate, cells, span_ms};
 
 /// Pads a text to `cells` cells, or cuts it and ends it with `~`.
 pub fn fit(text: &str, cells: usize, right: bool) -> String {
     cells::fit(text, cells, right, '~')
+}
+
+/// Does the same for a name, which stays distinct from the `others` beside it.
+pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, right: bool) -> String {
+    fit(&abbreviate(name, others, cells, '~'), cells, right)
 }
 
 /// Breaks a text between words into lines of at most `cells` cells.

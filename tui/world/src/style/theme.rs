@@ -38,7 +38,7 @@ struct Palette {
     terms: [(u8, u8); 6],
 }
 
-const DARK: Palette = Palette { roles: [8, 6, 2, 3, 1, 5], terms: [(6, 0), (4, 15), (5, 15), (2, 0), (8, 15), (7, 0)] };
+const DARK: Palette = Palette { roles: [8, 6, 2, 3, 1, 5], terms: [(8, 15), (4, 15), (5, 15), (2, 0), (7, 0), (6, 0)] };
 
 const LIGHT: Palette =
     Palette { roles: [243, 25, 28, 130, 160, 90], terms: [(153, 0), (183, 0), (25, 15), (157, 0), (90, 15), (250, 0)] };
@@ -101,6 +101,14 @@ pub struct Glyphs {
     pub right: &'static str,
     pub left: &'static str,
     pub here: &'static str,
+    pub below: &'static str,
+    pub heart: &'static str,
+    /// Whether slanted lines are drawn with the dots of Braille characters.
+    pub has_braille: bool,
+    /// The frames of a node in the picture: any, one that leads, and one that does not run.
+    pub card: border::Set<'static>,
+    pub card_leader: border::Set<'static>,
+    pub card_stopped: border::Set<'static>,
     pub paused: &'static str,
     pub rises: [&'static str; 8],
     /// A filled cell of a gauge. It is thin, so that the gauges of neighbouring rows stay apart.
@@ -126,6 +134,18 @@ pub const UNICODE: Glyphs = Glyphs {
     right: "▶",
     left: "◀",
     here: "▲",
+    below: "▼",
+    heart: "♥",
+    has_braille: true,
+    card: border::ROUNDED,
+    card_leader: border::THICK,
+    card_stopped: border::Set {
+        vertical_left: "╎",
+        vertical_right: "╎",
+        horizontal_top: "╌",
+        horizontal_bottom: "╌",
+        ..border::ROUNDED
+    },
     paused: "‖",
     rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
     gauge: "━",
@@ -149,20 +169,34 @@ pub const ASCII: Glyphs = Glyphs {
     right: ">",
     left: "<",
     here: "^",
+    below: "v",
+    heart: "hb",
+    has_braille: false,
+    card: ASCII_BORDER,
+    card_leader: border::Set { horizontal_top: "=", horizontal_bottom: "=", ..ASCII_BORDER },
+    card_stopped: border::Set {
+        vertical_left: ":",
+        vertical_right: ":",
+        horizontal_top: ".",
+        horizontal_bottom: ".",
+        ..ASCII_BORDER
+    },
     paused: "||",
     rises: [".", ".", ":", ":", "|", "|", "#", "#"],
     gauge: "=",
     joints: ["+", "+"],
-    border: border::Set {
-        top_left: "+",
-        top_right: "+",
-        bottom_left: "+",
-        bottom_right: "+",
-        vertical_left: "|",
-        vertical_right: "|",
-        horizontal_top: "-",
-        horizontal_bottom: "-",
-    },
+    border: ASCII_BORDER,
+};
+
+const ASCII_BORDER: border::Set<'static> = border::Set {
+    top_left: "+",
+    top_right: "+",
+    bottom_left: "+",
+    bottom_right: "+",
+    vertical_left: "|",
+    vertical_right: "|",
+    horizontal_top: "-",
+    horizontal_bottom: "-",
 };
 
 impl Glyphs {

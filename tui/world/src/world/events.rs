@@ -121,7 +121,7 @@ impl Events {
     }
 
     /// The observations that are not about entries and jobs, oldest first.
-    pub fn rare(&self) -> impl Iterator<Item = &Arc<Observation>> {
+    pub fn rare(&self) -> impl DoubleEndedIterator<Item = &Arc<Observation>> {
         self.rare.iter().filter_map(|(_, event)| event.observation())
     }
 

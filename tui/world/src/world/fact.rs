@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
+use raftdeck_control::submission::Step;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{Job, JournalPage, KeysSummary, ListReply, Observation},
+    wire::{Job, JournalPage, KeysSummary, ListReply, Observation, SentMessage},
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +66,8 @@ pub enum Fact {
         text: String,
         action: ActionKind,
     },
+    /// A step of the submit with this number.
+    Submit(u64, Step),
     /// An event that this console noticed.
     Own(Tone, String),
     /// A submit of this console was refused.
@@ -90,6 +93,7 @@ pub enum NodeMsg {
     Snapshot(Arc<Status>),
     Status(Arc<Status>),
     Observed(Arc<Observation>),
+    Sent(SentMessage),
     /// An observation from before its group was selected. It is listed, but changes no status.
     Earlier(Arc<Observation>),
     /// This many observations were lost, at the node or here, because this console was slow.

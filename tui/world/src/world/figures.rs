@@ -20,7 +20,9 @@ pub enum Metric<'a> {
     Depth,
     /// A queue counts as empty while it is not among the 20 deepest of a node.
     QueueDepth(&'a str),
+    /// Without the discarded ones.
     FinishedPerMinute,
+    DiscardedPerMinute,
     CommitP99Us,
 }
 
@@ -29,6 +31,7 @@ struct Counts {
     applied: u64,
     available: u64,
     finished: u64,
+    discarded: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +71,12 @@ impl Figures {
                 Some(_) => sample.queues.retain(|_, queue| queue.group != new.group),
                 None => {}
             }
-            let counts = Counts { applied: new.applied, available: new.available, finished: new.finished };
+            let counts = Counts {
+                applied: new.applied,
+                available: new.available,
+                finished: new.finished.saturating_sub(new.discarded),
+                discarded: new.discarded,
+            };
             sample.groups.insert(new.group, counts);
             for queue in &new.queues {
                 sample.queues.insert(clean(&queue.name), Queue { group: new.group, available: queue.available });
@@ -90,15 +98,24 @@ impl Figures {
             Metric::Depth => Some(sample.groups.values().map(|group| group.available).fold(0, u64::saturating_add)),
             Metric::QueueDepth(name) => Some(sample.queues.get(name).map_or(0, |queue| queue.available)),
             Metric::CommitP99Us => sample.commit_p99_us,
-            Metric::FinishedPerMinute => {
-                let (before_ms, before) = self.0.range(..at_ms).next_back()?;
-                let finished = sample
-                    .groups
-                    .iter()
-                    .filter_map(|(id, now)| Some(now.finished.saturating_sub(before.groups.get(id)?.finished)));
-                Some(finished.fold(0, u64::saturating_add).saturating_mul(MINUTE_MS) / (at_ms - before_ms))
-            }
+            Metric::FinishedPerMinute | Metric::DiscardedPerMinute => self.rate(metric, at_ms, at_ms + 1),
         }
+    }
+
+    /// The mean rate from the last sample before an interval to the last one in it.
+    fn rate(&self, metric: Metric<'_>, from_ms: u64, until_ms: u64) -> Option<u64> {
+        let count = match metric {
+            Metric::FinishedPerMinute => |counts: &Counts| counts.finished,
+            Metric::DiscardedPerMinute => |counts: &Counts| counts.discarded,
+            Metric::Depth | Metric::QueueDepth(_) | Metric::CommitP99Us => return None,
+        };
+        let (last_ms, last) = self.0.range(from_ms..until_ms).next_back()?;
+        let (first_ms, first) = self.0.range(..from_ms).next_back().or(self.0.first_key_value())?;
+        let added =
+            last.groups.iter().filter_map(|(id, now)| Some(count(now).saturating_sub(count(first.groups.get(id)?))));
+        let span_ms = last_ms - first_ms;
+        // It is rounded up, so that one discarded job shows.
+        (span_ms > 0).then(|| added.fold(0, u64::saturating_add).saturating_mul(MINUTE_MS).div_ceil(span_ms))
     }
 
     /// Returns the maximum in an interval, or else the value that was still valid at its start.
@@ -110,7 +127,7 @@ impl Figures {
 }
 
 impl World {
-    /// Divides the last `range_ms` into cells, and returns the maximum of each, oldest first. `None` stands for no data.
+    /// Divides the last `range_ms` into cells, and returns the mean rate or else the maximum of each, oldest first. `None` stands for no data.
     pub fn series(&self, metric: Metric<'_>, range_ms: u64, cells: usize) -> Vec<Option<u64>> {
         let ago_ms = |cell: usize| range_ms * (cells - cell) as u64 / cells as u64;
         let start_ms = |cell| self.now.unix_ms.saturating_sub(ago_ms(cell));
@@ -124,7 +141,8 @@ impl World {
                 let sampled = samples.filter_map(|(at_ms, sample)| self.figures.value(metric, *at_ms, sample));
                 return Some(sampled.fold(seen, u64::max));
             }
-            self.figures.peak(metric, start_ms(cell), start_ms(cell + 1))
+            let rate = self.figures.rate(metric, start_ms(cell), start_ms(cell + 1));
+            rate.or_else(|| self.figures.peak(metric, start_ms(cell), start_ms(cell + 1)))
         };
         (0..cells).map(value).collect()
     }
@@ -136,8 +154,18 @@ mod tests {
 
     fn add(world: &mut World, minute: u64, group: u64, applied: u64, available: u64) {
         let queues = vec![wire::QueueFigures { name: format!("q{group}"), available }];
-        let groups = vec![wire::GroupFigures { group, applied, available, finished: applied, queues }];
+        let groups = vec![wire::GroupFigures { group, applied, available, finished: applied, discarded: 0, queues }];
         world.figures.add(minute * MINUTE_MS, &wire::Figures { groups, commit_p99_us: None });
+    }
+
+    #[test]
+    fn an_outage_lowers_the_rate_of_its_cell() {
+        let mut world = World::default();
+        world.now.unix_ms = HOUR_MS;
+        for minute in 0..60 {
+            add(&mut world, minute, 1, 100 * (minute - (minute.clamp(25, 35) - 25)), 0);
+        }
+        assert_eq!(world.series(Metric::FinishedPerMinute, HOUR_MS, 3), [Some(100), Some(50), Some(100)]);
     }
 
     #[test]

@@ -37,14 +37,6 @@ impl GroupLeaders {
 }
 
 impl World {
-    pub(super) fn has_leader(&self, group: GroupId) -> bool {
-        if self.has_groups() {
-            self.group_leaders.known.contains_key(&group)
-        } else {
-            overview::leader(&self.nodes).is_some()
-        }
-    }
-
     pub fn group(&self) -> GroupId {
         self.selected.unwrap_or(GroupId::FIRST)
     }
@@ -143,6 +135,7 @@ impl World {
         let broken = std::mem::take(&mut self.checks).broken;
         self.checks.broken = broken;
         self.events.forget_group();
+        (self.traffic, self.entries, self.followed) = Default::default();
         self.list_journal();
         self.outages.forget_group();
         for node in &mut self.nodes {

@@ -3,7 +3,6 @@
 //! The console asks for them once a second while a view shows them. The answers are facts, so they are part of the history and of
 //! recordings.
 
-use raftdeck_control::text::job_state;
 use raftdeck_shared::wire::{Job, ListReply};
 
 use crate::style::text::clean;
@@ -35,8 +34,4 @@ pub fn clean_job(mut job: Job) -> Job {
         (step.what, step.note) = (clean(&step.what), clean(&step.note));
     }
     job
-}
-
-pub fn state(job: &Job) -> &'static str {
-    job_state(job.state)
 }

@@ -2,40 +2,25 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_control::cluster::diagnosis::Kind;
+use raftdeck_control::cluster::diagnosis::{
+    Kind,
+    incidents::{History, Incident, Present},
+};
 use raftdeck_shared::{
     ids::NodeId,
-    wire::{Downtime, JournalPage, LeaderGap, Observation, ProblemChange},
+    wire::{JournalPage, Observation, ProblemCause, ProblemChange},
 };
 
-use super::{
-    World,
-    disruption::{self, Disruption},
-    event_text::Event,
-    events::Stamp,
-};
+use super::{World, event_text::Event, events::Stamp, node::Node};
 use crate::style::{text::clean, theme::Tone};
 
-/// The maximum number of records of each kind, of all nodes together.
+/// The maximum number of observations, of all nodes together.
 const RECORDS_MAX: usize = 30_000;
-
-/// Identifies a record, which may arrive more than once. Keys are sorted by time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
-    pub(super) at_ms: u64,
-    pub(super) node: NodeId,
-    pub(super) group: u64,
-}
 
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
     pub(super) observations: BTreeMap<Stamp, Arc<Observation>>,
-    /// By their start.
-    pub(super) gaps: BTreeMap<Key, LeaderGap>,
-    /// By their end, and without a group.
-    pub(super) downtimes: BTreeMap<Key, Downtime>,
-    /// These follow from the records above.
-    pub(super) disruptions: Vec<Disruption>,
+    history: History,
 }
 
 impl World {
@@ -44,7 +29,6 @@ impl World {
             return;
         }
         let node = NodeId(page.node);
-        let mut has_news = false;
         for record in &page.records {
             if let Some(figures) = &record.figures {
                 self.figures.add(record.at_ms, figures);
@@ -52,29 +36,28 @@ impl World {
             }
             if let Some(change) = &record.problem {
                 self.list_problem(record.at_ms, node, change);
-                continue;
             }
-            has_news = true;
             let journal = Arc::make_mut(&mut self.journal);
-            if let Some(gap) = record.gap {
-                journal.gaps.insert(Key { at_ms: gap.since_ms, node, group: gap.group }, gap);
-            }
-            if let Some(downtime) = record.downtime {
-                journal.downtimes.insert(Key { at_ms: downtime.until_ms, node, group: 0 }, downtime);
-            }
+            journal.history.add(node.0, record);
             if let Some(observation) = record.observation.clone().map(Arc::new) {
                 journal.observations.insert(Stamp::of(&observation), Arc::clone(&observation));
+                if journal.observations.len() > RECORDS_MAX {
+                    journal.observations.pop_first();
+                }
                 self.list_observation(&observation);
             }
         }
         self.figures.expire(self.now.unix_ms);
-        if has_news {
-            let journal = Arc::make_mut(&mut self.journal);
-            evict_oldest(&mut journal.observations);
-            evict_oldest(&mut journal.gaps);
-            evict_oldest(&mut journal.downtimes);
-            journal.disruptions = disruption::all(journal);
+    }
+
+    /// The newest first. `None` if no journal is loaded, as in a lesson or a recording.
+    pub fn incidents(&self) -> Option<Vec<Incident>> {
+        if self.journal.observations.is_empty() && self.figures.is_empty() {
+            return None;
         }
+        let statuses = &Vec::from_iter(self.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
+        let present = Present { statuses, findings: &self.problems(), name_of: &|id| self.name(NodeId(id)) };
+        Some(self.journal.history.incidents(present))
     }
 
     /// Lists the past of a group that was just selected.
@@ -91,8 +74,13 @@ impl World {
 
     fn list_problem(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
         let Some(problem) = &change.problem else { return };
-        // The fault itself is an event already.
-        if Kind::of(problem) == Kind::FaultInjected {
+        // Faults, lost connections and elections are events already, and at their true times. Problems are only sampled.
+        let kind = Kind::of(problem);
+        if matches!(kind, Kind::FaultInjected | Kind::CutOff | Kind::Silent | Kind::Cause(ProblemCause::ClosedPort)) {
+            return;
+        }
+        // Followers record the problems of queues too.
+        if !problem.queue.is_empty() && problem.node != reporter.0 {
             return;
         }
         let (tone, what) = if change.ended { (Tone::Good, "resolved") } else { (Tone::Warn, "problem") };
@@ -102,11 +90,5 @@ impl World {
         // Neither stamp nor text has the reporter, so what several nodes report at once is listed once.
         let stamp = Stamp { at_ms, node: node.0, ..Stamp::default() };
         self.events.insert(stamp, Event::own(tone, clean(&format!("{what}: {object}: {}", problem.detail))));
-    }
-}
-
-fn evict_oldest<K: Ord, V>(records: &mut BTreeMap<K, V>) {
-    while records.len() > RECORDS_MAX {
-        records.pop_first();
     }
 }

@@ -2,18 +2,18 @@
 //! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
 mod busiest_queues;
+mod caption;
 pub mod checks;
 pub mod depth;
-mod disruption;
+pub mod entries;
 pub mod event_text;
 pub mod events;
 pub mod fact;
-pub mod fault;
 pub mod figures;
 pub mod filter;
+pub mod followed;
 pub mod groups;
 pub mod hidden;
-mod incidents;
 pub mod jobs;
 pub mod journal;
 pub mod leadership;
@@ -29,10 +29,12 @@ pub mod status;
 pub mod throughput;
 pub mod timeline;
 pub mod trace;
+pub mod traffic;
 pub mod votes;
 
 use std::{collections::BTreeSet, sync::Arc};
 
+pub use raftdeck_control::read::faults as fault;
 use raftdeck_control::text::span_ms;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
@@ -44,11 +46,13 @@ use raftdeck_types::JobState;
 use self::{
     checks::Checks,
     depth::Depth,
+    entries::Entries,
     event_text::Event,
     events::{Events, Line, Stamp},
     fact::{Fact, NodeMsg, Slot, Time},
     figures::Figures,
     filter::Filter,
+    followed::Followed,
     groups::GroupLeaders,
     journal::Journal,
     leadership::{Change, Leadership},
@@ -60,6 +64,7 @@ use self::{
     throughput::Throughput,
     timeline::Timeline,
     trace::Trace,
+    traffic::Traffic,
     votes::Election,
 };
 use crate::style::theme::Tone;
@@ -81,6 +86,9 @@ pub struct World {
     pub throughput: Throughput,
     pub depth: Depth,
     pub timeline: Timeline,
+    pub traffic: Traffic,
+    pub entries: Entries,
+    pub followed: Followed,
     pub losses: Losses,
     pub outages: Outages,
     pub journal: Arc<Journal>,
@@ -113,6 +121,12 @@ impl World {
     /// The name of a node, or its id if the name is unknown.
     pub fn name(&self, id: NodeId) -> String {
         self.by_id(id).map_or_else(|| id.to_string(), |n| n.name.clone())
+    }
+
+    /// Shortens the name of a node to at most so many cells, and keeps it distinct from the other nodes.
+    pub fn short_name(&self, name: &str, cells: usize) -> String {
+        let all = Vec::from_iter(self.nodes.iter().map(|node| &node.name));
+        raftdeck_control::text::abbreviation::abbreviate(name, &all, cells, '~')
     }
 
     /// Finds a node by its name or id.
@@ -192,6 +206,11 @@ impl World {
         let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), fault::cut(fault))));
         let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect();
         (links.len(), all().filter(|(_, cut)| cut.is_none()).count())
+    }
+
+    /// Whether the nodes delay their messages for a demonstration.
+    pub fn is_slow_motion(&self) -> bool {
+        self.nodes.iter().filter_map(Node::last_status).any(|status| status.message_delay_ms > 0)
     }
 
     /// The newest index any node has.
@@ -276,6 +295,7 @@ impl World {
                 self.note(Tone::You, text.clone());
             }
             Fact::Script { text, action } => self.script(text, *action),
+            Fact::Submit(id, step) => self.submit_step(*id, step),
             Fact::Own(tone, text) => self.note(*tone, text.clone()),
             Fact::Refused(text) => {
                 self.outages.refused();
@@ -318,6 +338,8 @@ impl World {
             NodeMsg::Snapshot(status) if is_other(status.group) => {
                 self.snapshot(slot, &Arc::new(status.in_group(group)));
             }
+            NodeMsg::Sent(message) if is_other(message.group) || !node.connected() => return,
+            NodeMsg::Sent(message) => return self.traffic.add(*message),
             NodeMsg::Earlier(o) => return self.earlier(o),
             NodeMsg::Connecting => node.conn = Conn::Connecting,
             NodeMsg::Retrying { at_run_ms, why, cause } => {
@@ -374,7 +396,6 @@ impl World {
             return;
         }
         self.timeline.mark(self.now.run_ms, '!');
-        self.outages.fault(self.now.unix_ms, Cause::Lost(name.clone()));
         self.note(Tone::Bad, format!("console: lost {name}: {why}"));
     }
 
@@ -382,6 +403,7 @@ impl World {
     fn accept_status(&mut self, slot: Slot, due: Option<(Arc<Status>, Time)>) {
         let Some((mut status, came)) = due else { return };
         self.checks.status(&status);
+        self.name_entries(&status);
         let node = &mut self.nodes[slot.0];
         self.losses.counted(node.last_status(), &status);
         let is_newer = |known: &&Status| match status.observation_seq {
@@ -430,6 +452,13 @@ impl World {
             let text = format!("console: {} {text}", node.name);
             self.note(Tone::Good, text);
         }
+        self.name_entries(status);
+    }
+
+    fn name_entries(&mut self, status: &Status) {
+        for job in status.entries.iter().filter_map(|summary| self.entries.add(summary)) {
+            self.followed.appeared(job);
+        }
     }
 
     fn earlier(&mut self, o: &Arc<Observation>) {
@@ -477,6 +506,13 @@ impl World {
             Some(What::PeerDisconnected(link)) => self.leadership.link_lost(id, NodeId(link.peer), o.at_ms),
             Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
             Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
+            Some(What::Job(changed)) if by_leader => {
+                let term = self.nodes[slot.0].log.term_at(Index(changed.index));
+                if let Some(job) = term.and_then(|term| self.entries.applied(term, changed)) {
+                    self.followed.appeared(job);
+                }
+            }
+            Some(What::Discarded(old)) => self.follow_discarded(slot, Index(old.from)),
             Some(What::FaultStarted(started)) => {
                 let cause = self.cause_of(id, started);
                 self.outages.fault(o.at_ms, cause);

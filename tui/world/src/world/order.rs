@@ -5,13 +5,9 @@ use std::cmp::Reverse;
 use super::{World, fact::Slot, fault, node::Node, overview::Overview};
 use crate::style::text::natural;
 
-/// The number of nodes that have room on a screen of 120x40.
-const SEEN_MAX: usize = 11;
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum By {
-    /// As in the cluster file, and by the sides of a partition. If there are more than `SEEN_MAX`, those in trouble and the leader come first. With several
-    /// groups, the replicas of the selected one do.
+    /// As in the cluster file. With several groups, the replicas of the selected one come first.
     #[default]
     Listed,
     Name,
@@ -54,16 +50,13 @@ impl Order {
         let last = |node: &Node| node.last_status().map_or(0, |s| s.last);
         let role = |node: &Node| node.last_status().map_or(0, |s| s.role);
         let faulty = |node: &Node| node.last_status().is_some_and(|s| !s.faults.is_empty());
-        // A node that left the cluster is not in trouble.
-        let troubled = |node: &Node| if node.live() { faulty(node) } else { !world.gone(node) };
         let follows = |slot: Slot| overview.leader != Some(slot);
         match self.by {
             By::Listed if world.has_groups() => {
                 let votes = |node: &Node| node.id.is_some_and(|id| overview.network.voters.contains(id));
                 slots.sort_by_cached_key(|(_, n)| (!votes(n), !world.has_replica(n)));
             }
-            By::Listed if slots.len() <= SEEN_MAX => slots.sort_by_key(|(_, n)| overview.side(n).unwrap_or(usize::MAX)),
-            By::Listed => slots.sort_by_key(|(slot, n)| (!troubled(n), follows(*slot))),
+            By::Listed => {}
             By::Name => slots.sort_by_key(|(_, n)| natural(&n.name)),
             By::Role => slots.sort_by_key(|(slot, n)| (follows(*slot), !n.live(), Reverse(role(n)))),
             By::Term => slots.sort_by_key(|(_, n)| Reverse(term(n))),
@@ -108,7 +101,7 @@ mod tests {
     use crate::world::{fact::Time, node::Conn, status::Status};
 
     /// The displayed order of nodes of which number 9 leads and number 11 cannot be reached.
-    fn order(count: u64) -> Vec<u64> {
+    fn order(count: u64, rows: usize) -> Vec<u64> {
         let mut world = World::default();
         for id in 1..=count {
             let mut node = Node::new(Some(NodeId(id)), format!("n{id}"), String::new());
@@ -127,13 +120,14 @@ mod tests {
             node.status = Some((Arc::new(Status::from_wire(status)), Time::default()));
             world.nodes.push(node);
         }
-        let slots = Order::default().of(&world, &world.overview());
+        let mut slots = Order::default().of(&world, &world.overview());
+        most_important(&world, &world.overview(), &mut slots, Slot(0), rows);
         slots.into_iter().map(|slot| slot.0 as u64 + 1).collect()
     }
 
     #[test]
-    fn with_many_nodes_failed_ones_and_the_leader_come_first() {
-        assert_eq!(order(11), (1..=11).collect::<Vec<_>>(), "few nodes are in the order of their ids");
-        assert_eq!(order(50)[..5], [11, 9, 1, 2, 3]);
+    fn with_many_nodes_failed_ones_and_the_leader_stay_in_view() {
+        assert_eq!(order(11, 11), (1..=11).collect::<Vec<_>>(), "few nodes are in the order of their ids");
+        assert_eq!(order(50, 5), [1, 2, 3, 9, 11]);
     }
 }

@@ -1,24 +1,24 @@
-//! Incidents: the measured effect of faults. How long there was no leader, how long a commit was awaited, and when that ended.
+//! The measured cost of deliberate faults: how long there was no leader, how long a commit was awaited, and when that ended.
 //!
-//! An incident begins with a command of the operator, a fault that a node reports, or a lost node. Causes within two seconds
-//! belong to one incident. Incidents can overlap: what is measured then counts for both. All times come from the clocks of
-//! the nodes. A commit is awaited while the leader has entries that are not committed, or while
-//! there is no leader, so idle time is no stall.
+//! An outage begins with a command of the operator, or a fault that a node reports. Causes within two seconds belong to one outage.
+//! Outages can overlap: what is measured then counts for both. All times come from the clocks of the nodes. A commit is awaited while
+//! the leader has entries that are not committed, or while there is no leader, so idle time is no stall.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use raftdeck_control::text::span_ms;
 use raftdeck_shared::ids::Term;
 
 const KEPT_MAX: usize = 100;
 
-/// Causes within this time belong to one incident.
+/// Causes within this time belong to one outage.
 const TOGETHER_MS: u64 = 2_000;
 
-/// Most causes kept of an incident.
+/// The maximum number of causes that an outage keeps.
 const CAUSES_MAX: usize = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Incident {
+pub struct Outage {
     /// Unix time.
     pub at_ms: u64,
     causes: Vec<String>,
@@ -36,21 +36,16 @@ pub struct Incident {
     pub refused: u64,
     /// The time until all faults had ended and all nodes were back.
     pub over_ms: Option<u64>,
-    /// Another incident was open at the same time.
+    /// Another outage was open at the same time.
     pub overlaps: bool,
     /// Commits of older terms do not count as recovery.
     term: Term,
     last_ms: u64,
 }
 
-impl Incident {
-    pub(super) fn at(at_ms: u64) -> Incident {
-        Incident { at_ms, ..Incident::default() }
-    }
-
-    pub(super) fn caused_by(&mut self, cause: Cause) {
+impl Outage {
+    fn caused_by(&mut self, cause: Cause) {
         match cause {
-            Cause::Lost(node) => self.add(format!("{node} lost")),
             _ if self.is_commanded => {}
             Cause::Other(what) => self.add(what),
             Cause::Cut(a, b) => {
@@ -74,6 +69,25 @@ impl Incident {
         [causes, self.causes.clone()].concat().join("; ")
     }
 
+    /// What was measured, in words.
+    pub fn cost(&self) -> String {
+        let leaderless_ms = (self.leaderless_ms > 0).then_some(self.leaderless_ms);
+        let times = [
+            ("no leader for", leaderless_ms),
+            ("no commit for", self.stall_ms),
+            ("recovered after", self.recovered_ms),
+        ];
+        let mut parts =
+            Vec::from_iter(times.into_iter().filter_map(|(what, ms)| Some(format!("{what} {}", span_ms(ms?)))));
+        if self.refused > 0 {
+            parts.push(format!("{} refused", self.refused));
+        }
+        if self.overlaps {
+            parts.push("overlaps another".to_owned());
+        }
+        parts.join(", ")
+    }
+
     fn add(&mut self, cause: String) {
         if self.causes.len() < CAUSES_MAX && !self.causes.contains(&cause) {
             self.causes.push(cause);
@@ -81,18 +95,17 @@ impl Incident {
     }
 }
 
-/// What a node reports, or the console sees.
+/// What a node reports.
 #[derive(Debug)]
 pub enum Cause {
     /// The link between two nodes.
     Cut(String, String),
-    Lost(String),
     Other(String),
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Outages {
-    incidents: VecDeque<Incident>,
+    all: VecDeque<Outage>,
     /// The term of the last commit, and the time of the first one in it.
     committed: Option<(Term, u64)>,
     /// The last entry of the newest leader.
@@ -102,36 +115,36 @@ pub struct Outages {
 
 impl Outages {
     /// Newest first.
-    pub fn newest(&self) -> impl Iterator<Item = &Incident> {
-        self.incidents.iter().rev()
+    pub fn newest(&self) -> impl Iterator<Item = &Outage> {
+        self.all.iter().rev()
     }
 
-    /// A command begins an incident, or is one more cause of the open one.
+    /// A command begins an outage, or is one more cause of the open one.
     pub fn begin(&mut self, at_ms: u64, what: String) {
-        let incident = self.at(at_ms);
-        incident.is_commanded = true;
-        incident.add(what);
+        let outage = self.at(at_ms);
+        outage.is_commanded = true;
+        outage.add(what);
     }
 
     pub fn fault(&mut self, at_ms: u64, cause: Cause) {
         self.at(at_ms).caused_by(cause);
     }
 
-    /// The incident to which a cause of this time belongs.
-    fn at(&mut self, at_ms: u64) -> &mut Incident {
-        if self.incidents.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > TOGETHER_MS) {
+    /// The outage to which a cause of this time belongs.
+    fn at(&mut self, at_ms: u64) -> &mut Outage {
+        if self.all.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > TOGETHER_MS) {
             let overlaps = self.open().map(|open| open.overlaps = true).count() > 0;
             let term = self.committed.map_or(Term(0), |(term, _)| term);
-            self.incidents.push_back(Incident { at_ms, overlaps, term, ..Incident::default() });
-            self.incidents.drain(..self.incidents.len().saturating_sub(KEPT_MAX));
+            self.all.push_back(Outage { at_ms, overlaps, term, ..Outage::default() });
+            self.all.drain(..self.all.len().saturating_sub(KEPT_MAX));
         }
-        let incident = self.incidents.back_mut().expect("there is one now");
-        incident.last_ms = incident.last_ms.max(at_ms);
-        incident
+        let outage = self.all.back_mut().expect("there is one now");
+        outage.last_ms = outage.last_ms.max(at_ms);
+        outage
     }
 
-    fn open(&mut self) -> impl Iterator<Item = &mut Incident> {
-        self.incidents.iter_mut().filter(|i| i.over_ms.is_none())
+    fn open(&mut self) -> impl Iterator<Item = &mut Outage> {
+        self.all.iter_mut().filter(|i| i.over_ms.is_none())
     }
 
     /// A leader has appended entries.
@@ -181,7 +194,7 @@ impl Outages {
 
     /// Another group has other terms and entries.
     pub fn forget_group(&mut self) {
-        *self = Outages { incidents: std::mem::take(&mut self.incidents), ..Outages::default() };
+        *self = Outages { all: std::mem::take(&mut self.all), ..Outages::default() };
         self.open().for_each(|open| open.term = Term(0));
     }
 
@@ -191,7 +204,7 @@ impl Outages {
 
     /// There are no faults, and all nodes are back.
     pub fn end(&mut self, at_ms: u64) {
-        if self.incidents.back().is_some_and(|newest| at_ms.saturating_sub(newest.last_ms) > TOGETHER_MS) {
+        if self.all.back().is_some_and(|newest| at_ms.saturating_sub(newest.last_ms) > TOGETHER_MS) {
             self.open().for_each(|open| open.over_ms = Some(at_ms.saturating_sub(open.at_ms)));
         }
     }
@@ -217,7 +230,6 @@ mod tests {
             let mut outages = Outages::default();
             commit(&mut outages, 6, [9_890, 9_900]);
             outages.begin(10_000, "YOU kill n2".into());
-            outages.fault(10_010, Cause::Lost("n2".into()));
             commit(&mut outages, 6, [10_001, 10_004]);
             if reports_commit_first {
                 commit(&mut outages, 7, [10_650, 10_700]);
@@ -227,11 +239,8 @@ mod tests {
             outages.refused();
             outages.end(11_000);
             outages.end(19_000);
-            let incident = outages.newest().next().unwrap();
-            assert_eq!(
-                (&*incident.name(), incident.refused, incident.over_ms),
-                ("YOU kill n2; n2 lost", 1, Some(9_000))
-            );
+            let outage = outages.newest().next().unwrap();
+            assert_eq!((&*outage.name(), outage.refused, outage.over_ms), ("YOU kill n2", 1, Some(9_000)));
             assert_eq!(measured(&outages), [(640, Some(696), Some(700))]);
         }
     }
@@ -247,7 +256,7 @@ mod tests {
         outages.leader_changed(Term(7), 400, 20_390);
         commit(&mut outages, 7, [20_391, 20_400]);
         assert_eq!(measured(&outages), [(400, Some(400), Some(400)), (400, Some(410), Some(10_400))]);
-        assert!(outages.newest().all(|incident| incident.overlaps));
+        assert!(outages.newest().all(|outage| outage.overlaps));
     }
 
     #[test]
@@ -262,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incident_is_named_by_its_command_or_else_by_its_faults() {
+    fn an_outage_is_named_by_its_command_or_else_by_its_faults() {
         let mut outages = Outages::default();
         let cut = |outages: &mut Outages, at_ms, side: &[u64]| {
             for (a, b) in (1..=5).filter(|a| !side.contains(a)).flat_map(|a| side.iter().map(move |b| (a, b))) {
@@ -274,7 +283,7 @@ mod tests {
         cut(&mut outages, 20_000, &[3]);
         cut(&mut outages, 30_000, &[2, 5]);
         outages.fault(30_001, Cause::Other("n1: frozen".into()));
-        let names = Vec::from_iter(outages.newest().map(Incident::name));
+        let names = Vec::from_iter(outages.newest().map(Outage::name));
         assert_eq!(names, ["n2 n5 cut from n1 n3 n4; n1: frozen", "n3 cut from n1 n2 n4 n5", "YOU cut n2"]);
     }
 }

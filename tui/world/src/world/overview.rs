@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::{
-    groups::Group,
+    groups::{Group, stalled_ms},
     quorum::{Network, Nodes, Voters, is_frozen, is_refilling},
 };
 use raftdeck_shared::{
@@ -22,6 +22,8 @@ pub struct Overview {
     pub network: Network,
     /// The leader that can commit.
     pub leader: Option<Slot>,
+    /// The commit index stands still, although entries are pending or there is no leader.
+    pub is_stalled: bool,
     pub stale: BTreeSet<Slot>,
     /// The highest term of the live nodes; if none is live, the highest that is known.
     pub term: Term,
@@ -40,8 +42,9 @@ impl Overview {
         let known = || nodes.iter().filter_map(Node::last_status);
         let live_term = nodes.iter().filter_map(Node::live_status).map(|status| status.term).max();
         let leader = leader(nodes);
-        let network = Network::of_group(voters(nodes), live.map(|status| &**status));
+        let network = Network::of_group(voters(nodes), live.clone().map(|status| &**status));
         Overview {
+            is_stalled: stalled_ms(&network.voters, live.map(|status| &**status)).is_some(),
             sides: network.sides(),
             network,
             leader,

@@ -7,8 +7,8 @@ use raftdeck_shared::{
     groups::GROUPS_MAX,
     ids::{GroupId, Index, NodeId, Term},
     wire::{
-        GroupStatus, MemberAddress, Membership, NodeStatus, Observation, Origin, PeerStatus, QueueStatus, Role,
-        VoteRefusal, observation::What,
+        GroupStatus, LinkState, MemberAddress, Membership, NodeStatus, Observation, Origin, PeerStatus, QueueStatus,
+        Role, VoteRefusal, observation::What,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -56,6 +56,7 @@ impl Status {
         message.led_queues.truncate(LIST_MAX);
         message.problems.truncate(LIST_MAX);
         message.faults.truncate(LIST_MAX);
+        message.entries.truncate(LIST_MAX);
         message.known.truncate(LIST_MAX);
         message.groups.truncate(GROUPS_MAX);
         // The history keeps thousands of statuses, so they lose what is never shown.
@@ -87,6 +88,7 @@ impl Status {
             NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
         (of.voted_for, of.durable, of.applied, of.heard_ms, of.election_timeout_ms) = Default::default();
         (of.membership, of.queues, of.other_queues, of.commit_latency) = Default::default();
+        of.entries.clear();
         of.peers.iter_mut().for_each(|peer| peer.match_index = 0);
         Status { message: of, tail: Tail::default() }
     }
@@ -124,6 +126,7 @@ impl Status {
         size_of_val(self)
             + size_of_val(&self.peers[..])
             + size_of_val(&self.queues[..])
+            + size_of_val(&self.entries[..])
             + figures
             + 2 * size_of_val(&self.led_queues[..])
             + 2 * size_of_val(&self.problems[..])
@@ -205,6 +208,16 @@ impl Status {
                 message.faults.retain(|known| known.id != fault.id);
                 message.faults.push((**fault).clone());
             }
+            Some(What::PeerDisconnected(lost)) => {
+                let links =
+                    message.peers.iter_mut().filter(|peer| peer.node == lost.peer && peer.link() == LinkState::Up);
+                links.for_each(|peer| peer.set_link(LinkState::Down));
+            }
+            Some(What::PeerConnected(found)) => {
+                let links =
+                    message.peers.iter_mut().filter(|peer| peer.node == found.peer && peer.link() == LinkState::Down);
+                links.for_each(|peer| peer.set_link(LinkState::Up));
+            }
             Some(What::FaultEnded(fault)) => message.faults.retain(|known| known.id != fault.id),
             _ => {}
         }
@@ -224,6 +237,6 @@ impl Status {
 }
 
 fn name_or_number(name: &str, id: u64) -> String {
-    let name: String = clean(name).chars().take(12).collect();
+    let name = clean(name);
     if name.is_empty() { format!("n{id}") } else { name }
 }

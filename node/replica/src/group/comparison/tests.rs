@@ -2,11 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
     Ack, Acks, CatchUp, Claim, ClockChange, Cron, Deliver, IfExists, JobId, JobOption, LeaseToken, LockReading,
-    Message, MessageKind, NewJob, Op as JobOp, Overlap, Parents, PauseQueue, Purge, QueueLimits, Rate, Register, Relay,
-    Schedule, SetLimits, SetSchedule, Submit, SubmitChecked, SubmitWith, Unique, Until, limits::TICK_MOVES_MAX,
+    Message, MessageKind, NewJob, Op as JobOp, Overlap, Parents, PauseQueue, Purge, QueueLimits, Rate, Readings,
+    Register, Relay, Schedule, SetLimits, SetSchedule, Submit, Unique, Until, limits::TICK_MOVES_MAX,
 };
 use raftdeck_keys::{Action, Alarm, AlarmKind, Delete, LeaseId, Op as KeyOp, Put, Span};
-use raftdeck_machine::{LogFormat, digest};
+use raftdeck_machine::{Call, LogFormat, digest};
 use raftdeck_placement::{Op as PlacementOp, Table, Zone};
 
 use super::*;
@@ -49,14 +49,14 @@ fn operations() -> Vec<Op> {
     };
     let jobs = [
         JobOp::SetLimits(SetLimits { queue: "a".into(), limits }),
-        JobOp::SubmitWith(SubmitWith { jobs: vec![(keyed, options)] }),
+        JobOp::Submit(Submit::with_options(vec![(keyed, options)])),
         JobOp::Claim(claim),
-        JobOp::SubmitWith(SubmitWith { jobs: vec![(job("c"), vec![after]); children] }),
+        JobOp::Submit(Submit::with_options(vec![(job("c"), vec![after]); children])),
         JobOp::Deliver(Deliver(vec![watch])),
         JobOp::Ack(Acks { acks: vec![Ack { job: JobId(1), token: LeaseToken(3), result: "r".into() }] }),
         JobOp::SetSchedule(SetSchedule { name: "s".into(), schedule: Box::new(schedule), replace: false }),
         JobOp::Tick,
-        JobOp::Submit(Submit { jobs: vec![job("d")] }),
+        JobOp::Submit(Submit::of(vec![job("d")])),
         JobOp::PauseQueue(PauseQueue { queue: "c".into(), paused: true }),
         JobOp::Register(Register {
             worker: "w".into(),
@@ -65,7 +65,7 @@ fn operations() -> Vec<Op> {
             stopping: false,
         }),
         JobOp::Purge(Purge { queue: None, state: None, older_than_ms: 0 }),
-        JobOp::OpenSession,
+        JobOp::OPEN_SESSION,
     ];
     let keys = [
         KeyOp::Grant { lease: LeaseId(5), ttl_s: 60 },
@@ -87,13 +87,13 @@ fn operations_of_teams() -> [JobOp; 4] {
             Unique { key: key.clone(), until: Until::Time { period_ms: 60_000 }, if_exists: IfExists::default() };
         (NewJob { handler: "h".into(), ..NewJob::default() }, vec![JobOption::Unique(unique), JobOption::Key(key)])
     };
-    let submit = JobOp::SubmitWith(SubmitWith { jobs: (0..raftdeck_jobs::limits::STEP_MOVES_MAX).map(job).collect() });
+    let submit = JobOp::Submit(Submit::with_options((0..raftdeck_jobs::limits::STEP_MOVES_MAX).map(job).collect()));
     let handlers = vec!["h".into()];
     let limits = QueueLimits { running_per_key: Some(2), ..QueueLimits::default() };
     let share = raftdeck_jobs::Share { memory_bytes: None, jobs: Some(1) };
     [
-        submit.for_log(Some("u"), |_| true),
-        JobOp::ClaimInTurn(Claim {
+        submit,
+        JobOp::Claim(Claim {
             worker: "w".into(),
             queues: Vec::new(),
             handlers,
@@ -120,10 +120,10 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     }
     // Only entries of format 4 or later use the other tables.
     let fence = JobOption::Fence { lock: "l".into(), token: 1 };
-    let submit = SubmitWith { jobs: vec![(NewJob { handler: "h".into(), ..NewJob::default() }, vec![fence])] };
+    let submit = Submit::with_options(vec![(NewJob { handler: "h".into(), ..NewJob::default() }, vec![fence])]);
     let lock = Some(LockReading { oldest: 1, index: machine.applied() });
     for op in [
-        JobOp::SubmitChecked(SubmitChecked { submit, parents: Default::default(), lock }).into(),
+        JobOp::Submit(Submit { read: Some(Readings { parents: Default::default(), lock }), ..submit }).into(),
         JobOp::Relay(Relay::Keep { event: "e".into(), groups: vec![2] }).into(),
         Op::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
     ] {
@@ -137,8 +137,8 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let parent = machine.service().jobs.live().last().unwrap().id;
     let child = (NewJob::default(), vec![JobOption::After { job: parent, if_failed: Default::default() }]);
     let parents = Parents { results: [(parent, "r".into())].into(), ..Parents::default() };
-    let submit = SubmitChecked { submit: SubmitWith { jobs: vec![child] }, parents, lock: None };
-    machine.apply(machine.applied() + 1, &Command::of(0, JobOp::SubmitChecked(submit), None));
+    let submit = Submit { jobs: vec![child], read: Some(Readings { parents, lock: None }) };
+    machine.apply(machine.applied() + 1, &Command::of(0, JobOp::Submit(submit), None));
     let long = Put { key: "long".into(), value: vec![7; 1000].into(), ..Put::default() };
     while machine.service().keys.in_flight().is_some() {
         machine.apply(machine.applied() + 1, &Command::of(0, JobOp::Tick, None));
@@ -152,14 +152,15 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let grant = Op::Users(Box::new(raftdeck_access::Op { user: "u".into(), change }));
     for trail in raftdeck_access::audit::Trail::ALL {
         let note = raftdeck_access::audit::Note { trail, request: Vec::new(), records_refusal: true };
-        let audited = crate::group::audited::Audited { note, op: grant.clone() };
-        machine.apply(machine.applied() + 1, &Command::of(0, Op::Audited(Box::new(audited)), None));
+        let audited = Call { audit: Some(note.into()), ..Call::of(grant.clone()) };
+        machine.apply(machine.applied() + 1, &Command::of_call(0, audited));
     }
 
     let settings = raftdeck_placement::ConfigChange::Settings("s".into());
     machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Configure(settings), None));
+    machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Agree("s".into()), None));
     for op in operations_of_teams() {
-        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+        machine.apply(machine.applied() + 1, &Command::of_call(0, Call::of(op).by("u")));
     }
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);

@@ -32,6 +32,8 @@ pub(super) struct Client {
     /// The requests without an answer, with their times.
     asked: BTreeMap<Ticket, (u64, Op)>,
     submitted: usize,
+    has_work: bool,
+    is_purged: bool,
     to_run: BTreeMap<JobId, Bytes>,
     to_cancel: BTreeSet<JobId>,
     /// Jobs of the backlog that only scrubbing reads, with the node on which each is corrupt.
@@ -47,6 +49,8 @@ impl Client {
             progress_ms: 0,
             asked: BTreeMap::new(),
             submitted: 0,
+            has_work: true,
+            is_purged: false,
             to_run: BTreeMap::new(),
             to_cancel: BTreeSet::new(),
             flipped: Vec::new(),
@@ -59,19 +63,35 @@ impl Client {
             return Ok(self.in_flight(group) == 0);
         }
         for _ in self.in_flight(group)..SUBMITS_IN_FLIGHT {
-            let mut payload = vec![0_u8; self.rng.random_range(4_000..8_000)];
-            self.rng.fill(&mut payload[..]);
-            let queue = if self.rng.random_bool(0.15) { WORK } else { BACKLOG };
-            let job = NewJob {
-                queue: queue.into(),
-                handler: HANDLER.into(),
-                payload: payload.into(),
-                max_attempts: 100,
-                ..NewJob::default()
-            };
-            self.ask(group, Op::Submit(Submit { jobs: vec![job] }))?;
+            let bytes = self.rng.random_range(4_000..8_000);
+            let queue = if self.has_work && self.rng.random_bool(0.15) { WORK } else { BACKLOG };
+            self.submit_one(group, queue, bytes)?;
         }
         Ok(false)
+    }
+
+    /// From now on, [`Client::submit`] counts from zero, and adds only to the backlog.
+    pub(super) fn begin_backlog(&mut self) {
+        self.submitted = 0;
+        self.has_work = false;
+        self.is_purged = false;
+    }
+
+    pub(super) fn add_to_backlog(&mut self, group: &mut Cluster, bytes: usize) -> Result<(), Violation> {
+        self.submit_one(group, BACKLOG, bytes)
+    }
+
+    fn submit_one(&mut self, group: &mut Cluster, queue: &str, bytes: usize) -> Result<(), Violation> {
+        let mut payload = vec![0_u8; bytes];
+        self.rng.fill(&mut payload[..]);
+        let job = NewJob {
+            queue: queue.into(),
+            handler: HANDLER.into(),
+            payload: payload.into(),
+            max_attempts: 100,
+            ..NewJob::default()
+        };
+        self.ask(group, Op::Submit(Submit::of(vec![job])))
     }
 
     /// Corrupts other jobs on each node, as soon as the nodes have stored them all.
@@ -118,10 +138,17 @@ impl Client {
     pub(super) fn purge(&mut self, group: &mut Cluster, healthy: &[NodeId]) -> Result<bool, Violation> {
         let (_, job) = self.flipped[0];
         let is_gone = healthy.iter().all(|node| matches!(group.stored_job(*node, job), Ok(None)));
-        if !is_gone && self.in_flight(group) == 0 {
-            self.ask(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
+        if !is_gone {
+            self.purge_again(group)?;
         }
         Ok(is_gone)
+    }
+
+    pub(super) fn purge_again(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
+        if self.in_flight(group) == 0 {
+            self.ask(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
+        }
+        Ok(self.is_purged)
     }
 
     pub(super) fn happened(&mut self, now_ms: u64, event: ClusterEvent) -> Result<(), Violation> {
@@ -141,8 +168,8 @@ impl Client {
             }
         };
         match (op, reply) {
-            (Op::Submit(Submit { mut jobs }), Reply::Submitted(Ok(made))) => {
-                let job = jobs.remove(0);
+            (Op::Submit(Submit { mut jobs, .. }), Reply::Submitted(Ok(made))) => {
+                let (job, _) = jobs.remove(0);
                 if job.queue == WORK {
                     self.to_run.insert(made[0].id, job.payload);
                 } else {
@@ -168,6 +195,7 @@ impl Client {
                 self.to_cancel.remove(&job);
                 self.progress_ms = now_ms;
             }
+            (Op::Purge(_), _) => self.is_purged = true,
             _ => {}
         }
         Ok(())

@@ -4,10 +4,10 @@ use raftdeck_raft::NodeId;
 use raftdeck_scenario::messages::{Arrival, Traffic};
 use rand::{RngExt as _, rngs::StdRng};
 
-use crate::{cluster::Cluster, disk::corruption, groups::nodes::STEP_MS, violation::Violation};
+use crate::{cluster::Cluster, groups::nodes::STEP_MS, violation::Violation};
 
 /// A service manager starts a node again after so long.
-const RESTART_EVERY_MS: u64 = 1_000;
+pub(super) const RESTART_EVERY_MS: u64 = 1_000;
 
 /// A corrupt disk loses another page after so long.
 const CORRUPT_EVERY_MS: u64 = 4_000;
@@ -71,6 +71,20 @@ impl Lasting {
         }
     }
 
+    /// The caller enlarges the disk.
+    pub(super) fn end(self, group: &mut Cluster, node: NodeId) {
+        match self {
+            Lasting::HangingDisk | Lasting::SlowDisk { .. } => group.release_disk(node),
+            Lasting::OneWayLink { .. } => group.heal(),
+            Lasting::SlowLink { .. } => {
+                for (from, to) in links(group, node) {
+                    group.unclog(from, to, Arrival::Once);
+                }
+            }
+            Lasting::FullDisk { .. } | Lasting::CorruptDisk => {}
+        }
+    }
+
     /// Called after each step.
     pub(super) fn go_on(self, group: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         let now_ms = group.now_us() / 1000;
@@ -82,7 +96,7 @@ impl Lasting {
                 }
             }
             Lasting::CorruptDisk if now_ms.is_multiple_of(CORRUPT_EVERY_MS) => {
-                group.damage(node, true).into_iter().for_each(corruption::break_finished_jobs);
+                group.break_finished_jobs(node);
             }
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! Faults that never heal. Memory and disks are small, and a minority of the nodes stays broken to the end of the run. Each
+//! Faults that last. Memory and disks are small, and a minority of the nodes stays broken until `way_back`. Each
 //! healthy node also has a flipped bit in some jobs.
 //!
 //! Clients submit more than fits into memory, run some of the jobs, and cancel and purge the others. Invariants:
@@ -8,24 +8,23 @@
 
 mod client;
 mod lasting;
+mod outage;
+mod way_back;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use raftdeck_placement::Patience;
-use raftdeck_raft::{NodeId, Term};
+use raftdeck_raft::NodeId;
 use raftdeck_replica::{group::Retention, scheduler::Pacing};
+use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use self::{client::Client, lasting::Lasting};
-use super::{
-    controller::Controller,
-    nodes::{Nodes, STEP_MS},
-};
+use super::{controller::Controllers, nodes::Nodes};
 use crate::{
-    cluster::{Cluster, Options, transcript},
+    cluster::{Cluster, Options, event::ClusterEvent, transcript},
     outcome::{Outcome, SwarmOptions},
     violation::Violation,
 };
@@ -38,7 +37,7 @@ const KEPT_BYTES: usize = 16 << 10;
 
 /// The disk of one replica. Each of the two write-ahead logs takes 4 MiB of it.
 const DISK_BYTES: usize = 20 << 20;
-const FREE_BYTES_MIN: u64 = 1 << 20;
+const FREE_BYTES_MIN: u64 = 3 << 20;
 
 /// The bound of one write of the state database, with an entry beyond it and the pages that every write touches.
 const WRITE_BYTES_MAX: usize = 400 << 10;
@@ -59,8 +58,13 @@ struct Run<'a> {
     has_transcript: bool,
     rng: StdRng,
     nodes: Nodes,
-    controllers: BTreeMap<(NodeId, Term), Controller>,
+    controllers: Controllers,
     broken: BTreeMap<NodeId, Lasting>,
+    is_on_way_back: bool,
+    /// The nodes that are stopped on purpose.
+    down: BTreeSet<NodeId>,
+    /// The sizes of the disks that all groups of a node share.
+    disks: BTreeMap<NodeId, usize>,
     /// One for each group. Of several, group 1 has no queues.
     clients: Vec<Option<Client>>,
 }
@@ -73,8 +77,12 @@ impl<'a> Run<'a> {
         let mut retention = Retention::new(10_000, KEPT_BYTES);
         retention.behind_bytes = KEPT_BYTES;
         let disk_us = 50..=rng.random_range(200..10_000);
+        // From the timing of a local cluster to that of `init`.
+        let election_min_ms = [Timing::default().election_min_ms, 600, 1_200][(outcome.seed % 3) as usize];
+        let timing = Timing { election_min_ms, election_max_ms: 2 * election_min_ms, ..Timing::default() };
         let nodes = Nodes::new(count, groups, (count as usize, 1), || Options {
             retention,
+            timing,
             disk_us: disk_us.clone(),
             pacing: Pacing { scrub_bytes_per_s: 2_000_000, ..Pacing::DEFAULT },
             is_state_instant: false,
@@ -88,14 +96,17 @@ impl<'a> Run<'a> {
             has_transcript: options.transcript,
             rng,
             nodes,
-            controllers: BTreeMap::new(),
+            controllers: Controllers::default(),
             broken: BTreeMap::new(),
+            is_on_way_back: false,
+            down: BTreeSet::new(),
+            disks: BTreeMap::new(),
             clients,
         }
     }
 
     fn phases(&mut self) -> Result<(), Violation> {
-        self.say("a new cluster, with faults that never heal");
+        self.say("a new cluster, with faults that last");
         let ids = self.nodes.first().ids();
         for &node in &ids {
             self.nodes.add(node)?;
@@ -119,7 +130,9 @@ impl<'a> Run<'a> {
         self.until("the claims", Client::work)?;
         self.until("the repairs", |client, group| Ok(client.is_repaired(group)))?;
         self.until("the cancels", Client::cancel)?;
-        self.until("the purge", |client, group| client.purge(group, &healthy))
+        self.until("the purge", |client, group| client.purge(group, &healthy))?;
+        self.find_way_back()?;
+        self.diagnose_outage()
     }
 
     /// Lets each client work until it says that it is done.
@@ -153,6 +166,7 @@ impl<'a> Run<'a> {
     }
 
     fn step(&mut self) -> Result<(), Violation> {
+        self.disks.iter().for_each(|(node, bytes)| self.nodes.share_disk(*node, *bytes));
         self.nodes.step()?;
         for at in 0..self.nodes.groups.len() {
             for (node, fault) in &self.broken {
@@ -162,23 +176,26 @@ impl<'a> Run<'a> {
                 if let Some(line) = self.has_transcript.then(|| transcript::line(&event)).flatten() {
                     self.say(&format!("g{} {line}", at + 1));
                 }
+                if let ClusterEvent::DiskFailed(node, why) = &event
+                    && self.is_on_way_back
+                    && why.contains("full")
+                {
+                    return Err(Violation::NotServed(format!("{node} has filled its disk: {why}")));
+                }
                 self.clients[at].as_mut().map_or(Ok(()), |client| client.happened(at_us / 1000, event))?;
             }
             let group = &self.nodes.groups[at];
             group
                 .ids()
                 .into_iter()
-                .filter(|node| !self.broken.contains_key(node))
+                .filter(|node| !self.broken.contains_key(node) && !self.is_on_way_back)
                 .try_for_each(|node| check_healthy(group, node))?;
         }
-        let first = self.nodes.first();
-        let leader = first.leader().and_then(|node| Some((node, first.replica(node)?.raft().term())));
-        let Some(leader) = leader.filter(|_| self.nodes.groups.len() > 1) else { return Ok(()) };
-        let controller =
-            self.controllers.entry(leader).or_insert_with(|| Controller::new(leader.0, self.nodes.now_ms()));
-        // Every node has every group, so no replica can move away from a broken one.
-        let patience = Patience { tick_ms: STEP_MS, silent_after_ms: 600, dead_after_ms: 3_600_000 };
-        controller.step(&mut self.nodes, patience, &mut self.rng)
+        if self.is_on_way_back && self.nodes.now_ms().is_multiple_of(lasting::RESTART_EVERY_MS) {
+            let first = &mut self.nodes.groups[0];
+            first.ids().into_iter().filter(|node| !self.down.contains(node)).try_for_each(|node| first.start(node))?;
+        }
+        self.controllers.step(&mut self.nodes, &mut self.rng)
     }
 
     fn say(&mut self, line: &str) {
@@ -189,7 +206,7 @@ impl<'a> Run<'a> {
 }
 
 fn check_healthy(group: &Cluster, node: NodeId) -> Result<(), Violation> {
-    let Some(replica) = group.replica(node).filter(|replica| !replica.raft().is_damaged()) else {
+    let Some(replica) = group.replica(node).filter(|replica| replica.raft().is_whole()) else {
         return Err(Violation::NotServed(format!(
             "the healthy node {node} has ended or lost its vote; {}",
             group.describe()

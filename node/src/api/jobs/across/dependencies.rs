@@ -3,21 +3,18 @@
 //! In queues that the caller may not use, and in groups that do not answer, dependents are left out and dependencies have only
 //! their ids.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::{join, join_all};
-use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs};
+use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs, Name};
+use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::inquiry::Inquiry;
-use crate::{
-    access::{Caller, Principal},
-    api::jobs::leader::Leader,
-};
+use crate::{access::Caller, api::jobs::leader::Leader};
 
 /// Most dependencies, and most dependents, that are shown.
 const SHOWN_MAX: usize = 50;
@@ -38,23 +35,70 @@ pub(super) struct Branch {
     remote: Option<JobId>,
 }
 
+/// Asks for a job with what it waits for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ReadTree {
+    job: JobId,
+    depth: u32,
+}
+
+impl PeerRequest for ReadTree {
+    const KIND: Kind = Kind::Tree;
+
+    type Reply = Vec<Branch>;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.confirm(0).await?;
+        let queues = Queues::of(caller);
+        group.read_jobs(move |jobs, _| tree(jobs, &queues, self.job, self.depth)).await
+    }
+}
+
+/// Asks for the jobs that wait for a job of another group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ReadChildren(JobId);
+
+impl PeerRequest for ReadChildren {
+    const KIND: Kind = Kind::Children;
+
+    type Reply = Vec<u64>;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.confirm(0).await?;
+        let queues = Queues::of(caller);
+        group.read_jobs(move |jobs, _| shown(jobs.children(self.0), &queues)).await
+    }
+}
+
+/// The queues to which a caller is limited, if it is.
+struct Queues(Option<BTreeSet<Name>>);
+
+impl Queues {
+    fn of(caller: Option<&impl raftdeck_protocol::Caller>) -> Queues {
+        Queues(caller.and_then(|caller| caller.queues().cloned()))
+    }
+
+    fn contains(&self, queue: &str) -> bool {
+        self.0.as_ref().is_none_or(|queues| queues.contains(queue))
+    }
+}
+
 impl Leader {
     /// Fills in the dependencies and dependents of a live job.
     pub(crate) async fn add_relatives(&self, job: &mut wire::Job, caller: &Caller) -> Result<(), Status> {
         let id = JobId(job.id);
-        let principal = caller.principal.clone();
+        let queues = Queues::of(Some(caller));
         let own = self.group.read_jobs(move |jobs, _| {
             let job = jobs.job(id).filter(|job| !job.state.is_final())?;
             let mut tree = Vec::new();
-            add_conditions(jobs, &principal, &job, 0, &mut tree);
-            Some((tree, shown(jobs.dependents(&job), &principal), Vec::from_iter(jobs.watchers(id))))
+            add_conditions(jobs, &queues, &job, 0, &mut tree);
+            Some((tree, shown(jobs.dependents(&job), &queues), Vec::from_iter(jobs.watchers(id))))
         });
         let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
-        let inquiry = Inquiry::Children(id);
-        let proposals = watchers.into_iter().map(|group| {
-            self.forwarder.inquire::<Vec<u64>>(GroupId(group), Some(caller), &inquiry, self.group.limit(GROUP_MAX))
-        });
-        let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(proposals))).await;
+        let request = ReadChildren(id);
+        let asks =
+            watchers.into_iter().map(|group| ask(&self.forwarder, GroupId(group), Some(caller), &request, GROUP_MAX));
+        let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(asks))).await;
         job.dependents = own.into_iter().chain(others.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
         let to_wire = |Branch { depth, name, handler, state, finished, total, .. }| wire::Dependency {
             depth,
@@ -76,16 +120,7 @@ impl Leader {
             if silent.contains(&job.group()) || Instant::now() > end + self.group.limit(GROUP_MAX) {
                 continue;
             }
-            match self
-                .forwarder
-                .inquire::<Vec<Branch>>(
-                    GroupId(job.group()),
-                    Some(caller),
-                    &Inquiry::Tree { job, depth },
-                    self.group.limit(GROUP_MAX),
-                )
-                .await
-            {
+            match ask(&self.forwarder, GroupId(job.group()), Some(caller), &ReadTree { job, depth }, GROUP_MAX).await {
                 Ok(part) => drop(tree.splice(place..=place, part)),
                 Err(_) => silent.push(job.group()),
             }
@@ -96,36 +131,36 @@ impl Leader {
 }
 
 /// The ids of the first jobs that the caller may see.
-pub(super) fn shown(jobs: impl Iterator<Item = std::sync::Arc<Job>>, principal: &Principal) -> Vec<u64> {
-    jobs.take(SHOWN_MAX).filter(|job| principal.may_use(&job.queue)).map(|job| job.id.0).collect()
+fn shown(jobs: impl Iterator<Item = std::sync::Arc<Job>>, queues: &Queues) -> Vec<u64> {
+    jobs.take(SHOWN_MAX).filter(|job| queues.contains(&job.queue)).map(|job| job.id.0).collect()
 }
 
 /// A job with what it waits for.
-pub(super) fn tree(jobs: &Jobs, principal: &Principal, id: JobId, depth: u32) -> Vec<Branch> {
+fn tree(jobs: &Jobs, queues: &Queues, id: JobId, depth: u32) -> Vec<Branch> {
     let mut tree = Vec::new();
-    add_job(jobs, principal, id, depth, &mut tree);
+    add_job(jobs, queues, id, depth, &mut tree);
     tree
 }
 
-fn add_job(jobs: &Jobs, principal: &Principal, id: JobId, depth: u32, tree: &mut Vec<Branch>) {
+fn add_job(jobs: &Jobs, queues: &Queues, id: JobId, depth: u32, tree: &mut Vec<Branch>) {
     let named = Branch { depth, name: Condition::Finished(id).to_string(), ..Branch::default() };
-    match jobs.job(id).filter(|job| principal.may_use(&job.queue)) {
+    match jobs.job(id).filter(|job| queues.contains(&job.queue)) {
         Some(job) => {
             tree.push(Branch { handler: job.handler.to_string(), state: Some(job.state), ..named });
-            add_conditions(jobs, principal, &job, depth.saturating_add(1), tree);
+            add_conditions(jobs, queues, &job, depth.saturating_add(1), tree);
         }
         None => tree.push(Branch { remote: jobs.is_remote(id).then_some(id), ..named }),
     }
 }
 
-fn add_conditions(jobs: &Jobs, principal: &Principal, job: &Job, depth: u32, tree: &mut Vec<Branch>) {
+fn add_conditions(jobs: &Jobs, queues: &Queues, job: &Job, depth: u32, tree: &mut Vec<Branch>) {
     for condition in job.conditions() {
         if tree.len() == SHOWN_MAX || job.state != JobState::Blocked {
             return;
         }
         let named = Branch { depth, name: condition.to_string(), ..Branch::default() };
         match condition {
-            Condition::Finished(id) => add_job(jobs, principal, id, depth, tree),
+            Condition::Finished(id) => add_job(jobs, queues, id, depth, tree),
             Condition::Batch(name) => {
                 let batch = name.split_once(' ').and_then(|(queue, name)| jobs.batch(queue, name)).unwrap_or_default();
                 let finished = batch.completed + batch.failed;

@@ -1,19 +1,32 @@
 //! Reads the depths of queues from the leaders of their groups.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::try_join_all;
 use raftdeck_http::{QueueDepth, WantedQueues};
-use raftdeck_jobs::{JobState, Jobs};
+use raftdeck_jobs::{JobState, Jobs, Name};
+use raftdeck_protocol::{Caller as _, Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_shared::groups::GroupSet;
-use tonic::{Code, Status};
+use serde::{Deserialize, Serialize};
+use tonic::Status;
 
-use super::{
-    forward::{Forwarder, LEADER_MAX, older_leader},
-    inquiry::Inquiry,
-};
-use crate::{
-    access::{Caller, Principal},
-    api::call::scope,
-};
+use super::forward::{Forwarder, LEADER_MAX};
+use crate::{access::Caller, api::call::scope};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ReadDepths(WantedQueues);
+
+impl PeerRequest for ReadDepths {
+    const KIND: Kind = Kind::Depths;
+
+    type Reply = Vec<QueueDepth>;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.confirm(0).await?;
+        let own = caller.and_then(|caller| caller.queues().cloned());
+        group.read_jobs(move |jobs, _| of_group(jobs, &self.0, own.as_ref())).await
+    }
+}
 
 impl Forwarder {
     /// Returns the queues by name, with their partitions summed up. Beyond the limit of a page, some may be missing.
@@ -25,21 +38,16 @@ impl Forwarder {
             }
             WantedQueues::Page { .. } => GroupSet::all(self.router.count()),
         };
-        let inquiry = &Inquiry::Depths(wanted.clone());
-        let ask = |group| async move {
-            match self.inquire::<Vec<QueueDepth>>(group, Some(caller), inquiry, self.limit(LEADER_MAX)).await {
-                Err(status) if status.code() == Code::InvalidArgument => Err(older_leader(group)),
-                answer => answer,
-            }
-        };
-        let mut parts = try_join_all(Vec::from_iter(groups.iter().map(ask))).await?.concat();
+        let request = ReadDepths(wanted.clone());
+        let asks = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
+        let mut parts = try_join_all(asks).await?.concat();
         parts.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(parts.chunk_by(|a, b| a.name == b.name).map(sum).collect())
     }
 }
 
-pub(super) fn of_group(jobs: &Jobs, wanted: &WantedQueues, principal: &Principal) -> Vec<QueueDepth> {
-    let names: Vec<&str> = match (wanted, principal.queues()) {
+fn of_group(jobs: &Jobs, wanted: &WantedQueues, own: Option<&BTreeSet<Name>>) -> Vec<QueueDepth> {
+    let names: Vec<&str> = match (wanted, own) {
         (WantedQueues::Named(name), _) => vec![name],
         (WantedQueues::Page { after, limit }, Some(own)) => {
             own.iter().map(|name| name.as_str()).filter(|name| *name > after.as_str()).take(*limit).collect()

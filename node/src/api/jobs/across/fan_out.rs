@@ -9,7 +9,9 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use raftdeck_jobs::{Op, SessionId};
 use raftdeck_machine::SessionOwner;
+use raftdeck_protocol::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
 use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Prospect;
 use raftdeck_shared::{
     client::{SESSION_HEADER, parts},
     groups::{GROUPS_HEADER, GroupSet, Scope},
@@ -20,15 +22,12 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{
-    forward::{Forwarder, LEADER_MAX, is_not_done, is_unknown},
-    inquiry::{Inquiry, Prospect},
+    forward::{Forwarder, LEADER_MAX},
+    requests::{JoinSession, KeepEvent},
 };
 use crate::{
     access::Caller,
-    api::{
-        call::Call,
-        jobs::{lookups::OTHER_GROUP_MAX, stream},
-    },
+    api::{call::Call, jobs::stream},
 };
 
 /// Time for each of the steps of an event, after which a group gets it later.
@@ -45,11 +44,11 @@ impl FanOut {
         let owner = caller.principal.user().map_or(SessionOwner::NONE, |user| SessionOwner::named(user));
         let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
         // Also in group 1: all nodes are its members, so it knows whether one runs an older release.
-        let inquiry = Inquiry::JoinSession(session);
+        let request = JoinSession(session);
         let joins = GroupId::all(self.forwarder.router.count())
-            .map(|group| self.forwarder.inquire::<bool>(group, None, &inquiry, self.forwarder.limit(OTHER_GROUP_MAX)));
+            .map(|group| ask(&self.forwarder, group, Some(caller), &request, OTHER_GROUP_MAX));
         let joined = join_all(Vec::from_iter(joins)).await;
-        if joined.iter().any(|joined| joined.as_ref().is_err_and(|status| status.code() == Code::Unimplemented)) {
+        if joined.iter().any(|joined| matches!(joined, Err(PeerError::OlderPeer(_)))) {
             return Err(self.forwarder.router.session_without_group());
         }
         if joined.iter().any(|joined| matches!(joined, Ok(false))) {
@@ -61,7 +60,7 @@ impl FanOut {
             .reduce(Result::or)
             .expect("a group has queues")
             .map(|_| session.0)
-            .map_err(without_count)
+            .map_err(|error| without_count(error.into()))
     }
 
     /// Executes an operation in the groups that it concerns.
@@ -106,7 +105,9 @@ impl FanOut {
         match (groups, request) {
             (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn, caller).await,
             (Err(why), _) => Err(Status::invalid_argument(why)),
-            (Ok(groups), Request::Claim(claim)) => self.claim_in(groups, claim, turn, caller).await.map(Outcome::Claim),
+            (Ok(groups), Request::Claim(claim)) => {
+                claims::claim(&self.forwarder, caller, groups, claim, turn).await.map(Outcome::Claim)
+            }
             (Ok(groups), request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
             (Ok(groups), Request::Event(event)) => self.send_event_in(groups, event, caller).await,
             (Ok(groups), request @ Request::ChangeSchedule(_)) => {
@@ -178,14 +179,18 @@ impl FanOut {
         let request = &Request::Event(event.clone());
         let asks = groups
             .iter()
-            .map(|group| self.forwarder.prospect(group, request.clone(), caller, self.forwarder.limit(EVENT_STEP_MAX)));
+            .map(|group| self.forwarder.predict(group, caller, request, self.forwarder.limit(EVENT_STEP_MAX)));
         let prospects = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
         if let Some((group, _)) = prospects.iter().find(|(_, prospect)| matches!(prospect, Ok(Prospect::Refused))) {
             self.forwarder.send(*group, request.clone(), caller).await?;
         }
         let up: GroupSet = prospects.iter().filter(|(_, prospect)| prospect.is_ok()).map(|(group, _)| *group).collect();
         if up.iter().next().is_none() {
-            return Err(prospects.into_iter().find_map(|(_, prospect)| prospect.err()).expect("no scope is empty"));
+            return Err(prospects
+                .into_iter()
+                .find_map(|(_, prospect)| prospect.err())
+                .expect("no scope is empty")
+                .into());
         }
         let sends = up.iter().map(|group| {
             timeout(self.forwarder.limit(EVENT_STEP_MAX), self.forwarder.send(group, request.clone(), caller))
@@ -197,14 +202,11 @@ impl FanOut {
         let keeper =
             done.first().ok_or_else(|| Status::unknown("no group has confirmed the event; its outcome is unknown"))?;
         if !missing.is_empty() {
-            let keep = Inquiry::KeepEvent { event: event.name.into(), groups: missing };
+            let keep = KeepEvent { event: event.name.into(), groups: missing };
             let partly = |status: Status| {
                 Status::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), status.message()))
             };
-            self.forwarder
-                .inquire::<()>(*keeper, None, &keep, self.forwarder.limit(LEADER_MAX))
-                .await
-                .map_err(partly)?;
+            ask(&self.forwarder, *keeper, None, &keep, LEADER_MAX).await.map_err(|error| partly(error.into()))?;
         }
         Ok(parts::sum(request, self.forwarder.router.count(), outcomes))
     }
@@ -229,9 +231,9 @@ impl FanOut {
             let jobs = bulk.jobs.iter().zip(&homes).filter(|(_, home)| **home == group).map(|(job, _)| job.clone());
             Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
         };
-        let asks = groups
-            .iter()
-            .map(|group| self.forwarder.prospect(group, part(group), caller, self.forwarder.limit(LEADER_MAX)));
+        let asks = groups.iter().map(|group| async move {
+            self.forwarder.predict(group, caller, &part(group), self.forwarder.limit(LEADER_MAX)).await
+        });
         let prospects: Vec<Prospect> = join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
         let is_begun = prospects.contains(&Prospect::Done);
         let mut outcomes = Vec::new();

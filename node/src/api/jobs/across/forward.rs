@@ -1,15 +1,16 @@
-//! Passes a request to the leader of a group, in the name of its caller, and serves such requests of other nodes.
-//!
-//! The first node has authenticated the caller, and ends the call if the user changes. The leader trusts that node, and treats the
-//! request as if the caller had sent it: with its role, its queues, its leases and its address in the audit log.
+//! Passes a request to the leader of a group, in the name of its caller. `serve` is the other end.
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use prost::Message;
+use raftdeck_protocol::{Host as _, LocalGroup as _, is_not_done};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,
-    client::{CLAIM_WAIT_MAX, Client, ClientError, SESSION_HEADER},
+    client::{CLAIM_WAIT_MAX, Client, ClientError},
+    groups::GroupSet,
+    operations::OperationRequest as _,
     wire::{self, answer::Outcome, call, forward_request::Method},
 };
 use tonic::{Code, Status};
@@ -18,12 +19,17 @@ use crate::{
     access::Caller,
     api::{
         call::CHANGE_MAX,
-        jobs::{leader::Leader, peers::Peers, routing::Router, search::page},
+        jobs::{leader::Leader, peers::Peers, routing::Router},
     },
 };
 
 /// How long a node looks for the leader of a group before it tells the caller that nothing was done.
 pub(crate) const LEADER_MAX: Duration = Duration::from_millis(1500);
+
+/// A larger read gets its own RPC, so that it does not delay the calls on a stream.
+const STREAMED_BYTES_MAX: usize = 64 << 10;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Clones share everything.
 #[derive(Clone, Debug)]
@@ -38,15 +44,10 @@ impl Forwarder {
         Ok(Leader { group: Arc::clone(self.router.group(group)?), forwarder: self.clone() })
     }
 
-    /// A timeout that follows the timing of the cluster.
-    pub(crate) fn limit(&self, default: Duration) -> Duration {
-        self.router.first().limit(default)
-    }
-
     /// Returns a client that reads from all groups in the name of a caller.
     pub(crate) fn client_for(&self, caller: &Caller) -> Client {
         GroupId::all(self.router.count()).for_each(|group| drop(self.client_of(group, None, false)));
-        self.peers.client.on_behalf_of(caller.origin())
+        self.peers.client.on_behalf_of(self.origin_of(caller))
     }
 
     /// Returns a client of one group. It first asks the node that this one takes for the leader. `is_apart` selects the connections for RPCs that wait.
@@ -58,7 +59,7 @@ impl Forwarder {
     fn aimed(&self, client: &Client, group: GroupId, caller: Option<&Caller>) -> Client {
         let mut client = client.in_group(group);
         if let Some(caller) = caller {
-            client = client.on_behalf_of(caller.origin());
+            client = client.on_behalf_of(self.origin_of(caller));
         }
         if let Ok(served) = self.router.group(group) {
             let leader = served.context.handle.replica_state().borrow().leader;
@@ -108,63 +109,55 @@ impl Forwarder {
         }
     }
 
-    /// Passes a small read to the leader of a group, on a stream if one has room. The leader may take `wait` to answer.
-    pub(super) async fn read<Rep: Message + Default>(
+    /// Retries one job, and waits for an election in its group.
+    pub(crate) async fn retry(&self, request: wire::RetryRequest, caller: &Caller) -> Result<wire::RetryReply, Status> {
+        let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
+        let deadline = self.now() + self.limit(CHANGE_MAX);
+        loop {
+            match self.send(group, request.into_call(), caller).await {
+                Err(status) if is_not_done(&status) && self.now() < deadline => self.sleep(RETRY_PAUSE).await,
+                outcome => return Ok(wire::RetryRequest::reply(outcome?).unwrap_or_default()),
+            }
+        }
+    }
+
+    fn origin_of(&self, caller: &Caller) -> wire::Origin {
+        caller.origin(self.router.first().context.node)
+    }
+
+    pub(super) fn request(
         &self,
         group: GroupId,
         caller: Option<&Caller>,
         method: Method,
         message: &impl Message,
-        within: Duration,
-        wait: Duration,
-    ) -> Result<Rep, ClientError> {
-        let place = if wait.is_zero() { self.peers.place_to_read() } else { self.peers.place_to_wait() };
-        match place {
-            Some(place) => self.aimed(place.client, group, caller).forward_read(method, message, within, wait).await,
-            None => {
-                Box::pin(self.client_of(group, caller, !wait.is_zero()).forward(method, message, within, wait)).await
-            }
+    ) -> wire::ForwardRequest {
+        wire::ForwardRequest {
+            group: group.0,
+            origin: caller.map(|caller| self.origin_of(caller)),
+            method: method.into(),
+            message: message.encode_to_vec().into(),
+            ..Default::default()
         }
     }
 
-    /// Serves a request that another node has passed on.
-    pub(crate) async fn serve_forwarded(&self, request: wire::ForwardRequest, node: Caller) -> Result<Vec<u8>, Status> {
-        let leader = self.leader_here(GroupId(request.group))?;
-        let method = request.method();
-        let caller = &node.on_behalf_of(request.origin)?;
-        let message = request.message;
-        Ok(match method {
-            Method::Call => {
-                let request = decode::<wire::Call>(message)?.request;
-                let request = request.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
-                let outcome = match Box::pin(leader.call(request, caller)).await {
-                    Err(status) if is_not_done(&status) => return Err(status),
-                    outcome => outcome.unwrap_or_else(|status| Outcome::Failure(calls::failure(&status))),
-                };
-                wire::Answer { number: 0, outcome: Some(outcome) }.encode_to_vec()
+    /// Passes a read with a small reply to the leader, on a stream if one has room. The leader may take `wait` to answer.
+    pub(super) async fn read(
+        &self,
+        request: &wire::ForwardRequest,
+        within: Duration,
+        wait: Duration,
+    ) -> Result<Bytes, Status> {
+        let group = GroupId(request.group);
+        let place = if wait.is_zero() { self.peers.place_to_read() } else { self.peers.place_to_wait() };
+        let reply = match place {
+            Some(place) if request.message.len() <= STREAMED_BYTES_MAX => {
+                self.aimed(place.client, group, None).forward_read(request, within, wait).await
             }
-            Method::AwaitJobs => {
-                wire::AwaitJobsReply { available: leader.group.until_claimable(decode(message)?, caller).await? }
-                    .encode_to_vec()
-            }
-            Method::Get => Box::pin(leader.read_job(decode(message)?, caller)).await?.encode_to_vec(),
-            Method::List => Box::pin(page::list(&leader.group, &decode(message)?, caller)).await?.encode_to_vec(),
-            Method::Limits => leader.group.read_limits(decode(message)?, caller).await?.encode_to_vec(),
-            Method::Workers => leader.group.read_workers(decode(message)?).await?.encode_to_vec(),
-            Method::Schedules => leader.group.read_schedules(decode(message)?).await?.encode_to_vec(),
-            Method::Inquiry => leader.answer_inquiry(&decode::<Vec<u8>>(message)?, caller).await?.encode_to_vec(),
-            Method::Unspecified => return Err(Status::unimplemented("this node does not know the call")),
-        })
+            _ => Box::pin(self.client_of(group, None, !wait.is_zero()).forward_alone(request, within, wait)).await,
+        };
+        reply.map_err(|error| not_done_in(group, error))
     }
-}
-
-pub(super) fn decode<T: Message + Default>(message: impl bytes::Buf) -> Result<T, Status> {
-    T::decode(message).map_err(|error| Status::invalid_argument(error.to_string()))
-}
-
-/// Whether nothing was done, and another attempt may succeed.
-pub(crate) fn is_not_done(status: &Status) -> bool {
-    matches!(status.code(), Code::FailedPrecondition | Code::Aborted) && !status.metadata().contains_key(SESSION_HEADER)
 }
 
 /// The status of a read, or of a request that may be repeated, which a group has not answered.
@@ -183,18 +176,6 @@ pub(super) fn not_done_in(group: GroupId, error: ClientError) -> Status {
     }
 }
 
-pub(super) fn unanswered(group: GroupId, status: &Status) -> Status {
+fn unanswered(group: GroupId, status: &Status) -> Status {
     Status::failed_precondition(format!("group {} does not answer: {}", group.0, status.message()))
-}
-
-pub(crate) fn older_leader(group: GroupId) -> Status {
-    Status::unimplemented(format!("the leader of group {} runs a release without queries; upgrade it first", group.0))
-}
-
-/// Whether the request may have been done.
-pub(crate) fn is_unknown(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unknown | Code::Unavailable | Code::Internal | Code::DeadlineExceeded | Code::Cancelled
-    )
 }

@@ -5,6 +5,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::join_all;
+use raftdeck_protocol::{AsOf, Host as _, is_not_done, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
@@ -15,11 +16,12 @@ use tonic::Status;
 
 use super::{
     fan_out::FanOut,
-    forward::{LEADER_MAX, is_not_done, not_done_in, older_leader},
+    forward::{LEADER_MAX, not_done_in},
+    older_peers::older_leader,
 };
 use crate::{
     access::Caller,
-    api::jobs::search::{self, AsOf, SLICE, page, position::Position},
+    api::jobs::search::{self, page, position::Position},
 };
 
 /// How long a caller that can do without a group waits for one that did not answer the last time.
@@ -194,12 +196,12 @@ impl FanOut {
     async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let forwarder = &self.forwarder;
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
-        let is_silent = request.skip_unavailable && forwarder.peers.silent_for(group).is_some();
+        let is_silent = request.skip_unavailable && forwarder.memory().silent_since(group).is_some();
         let timeout = forwarder.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
         let client = forwarder.client_of(group, Some(caller), false);
         let reply = client.forward::<ListReply>(Method::List, &request, timeout, forwarder.limit(LEADER_MAX)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
-        forwarder.peers.set_silent(group, reply.as_ref().is_err_and(is_not_done));
+        forwarder.memory().set_silent(group, reply.as_ref().is_err_and(is_not_done), forwarder.now());
         match reply? {
             reply if reply.next_before_ms.is_none() && !request.query.is_empty() => Err(older_leader(group)),
             reply => Ok(reply),

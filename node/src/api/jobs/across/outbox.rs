@@ -3,22 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_jobs::{Courier, MESSAGES_MAX, Parcel, REMIND_EVERY_MS};
-use raftdeck_machine::encode;
+use raftdeck_jobs::{Courier, Parcel, REMIND_EVERY_MS};
+use raftdeck_protocol::{LocalGroup as _, PeerError, ask};
 use raftdeck_raft::GroupId;
-use raftdeck_shared::wire;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::debug;
 
-use super::{
-    forward::{Forwarder, not_done},
-    inquiry::Inquiry,
-};
-use crate::api::{
-    call::CHANGE_MAX,
-    jobs::{group::Group, routing::Router},
-};
+use super::{forward::Forwarder, older_peers, requests::Receive};
+use crate::api::{call::CHANGE_MAX, jobs::group::Group};
 
 /// Pause between a change of the group and the next look into its outbox.
 const LOOK_AFTER: Duration = Duration::from_millis(20);
@@ -67,7 +60,7 @@ impl Outbox {
 
     async fn deliver(&self, to: GroupId, parcel: Parcel) -> u64 {
         let delivery = async {
-            send_parcel(&self.forwarder, to, &parcel, self.group.limit(CHANGE_MAX)).await?;
+            send_parcel(&self.forwarder, to, &parcel, CHANGE_MAX).await?;
             match parcel.receipt() {
                 Some(receipt) => self.group.propose_own(receipt).await.map(drop),
                 None => Ok(()),
@@ -81,44 +74,15 @@ impl Outbox {
     }
 }
 
-/// Returns when the receiver has committed the parcel.
+/// Returns when the receiver has committed the parcel. The timeout is that for the default timing.
 pub(crate) async fn send_parcel(
     forwarder: &Forwarder,
     to: GroupId,
     parcel: &Parcel,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<(), Status> {
-    let inquire = async || forwarder.inquire(to, None, &Inquiry::Receive(parcel.clone()), within).await;
-    let messages = match parcel {
-        Parcel::Commands(messages) | Parcel::Reminders(messages) => messages,
-        Parcel::Events(_) => return inquire().await,
-        Parcel::Results(messages, _) => match inquire().await {
-            // A member of that group is older, and so the group keeps no results.
-            Err(status) if status.code() == Code::Unimplemented => messages,
-            received => return received,
-        },
-    };
-    // In the form that release 0.2.0 knows.
-    let request = wire::DeliverRequest { messages: encode(messages, 256).into() };
-    forwarder.client_of(to, None, false).deliver(request, within).await.map_err(not_done)
-}
-
-/// Executes a parcel in the group that it is for.
-pub(crate) async fn receive(router: &Router, parcel: Parcel) -> Result<(), Status> {
-    let Some(to) = parcel.to(router.count() as u64) else {
-        return Err(Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group")));
-    };
-    let group = router.group(GroupId(to))?;
-    crate::api::call::until_readable(&group.context, 0).await?;
-    let mut left = Some(parcel);
-    while let Some(parcel) = left {
-        let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
-        arrival.lookups = group.completed(std::mem::take(&mut arrival.lookups)).await?;
-        let op;
-        (op, left) = arrival.op();
-        if let Some(op) = op {
-            group.propose_own(op).await?;
-        }
+    match ask(forwarder, to, None, &Receive(parcel.clone()), timeout).await {
+        Err(PeerError::OlderPeer(refusal)) => older_peers::deliver(forwarder, to, parcel, refusal, timeout).await,
+        received => Ok(received?),
     }
-    Ok(())
 }

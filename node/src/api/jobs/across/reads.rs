@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use prost::Message;
+use raftdeck_protocol::Host as _;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
@@ -31,14 +32,8 @@ impl FanOut {
     }
 
     pub(crate) async fn limits(&self, caller: &Caller) -> Result<wire::LimitsReply, Status> {
-        let add = |sum: &mut wire::LimitsReply, next: wire::LimitsReply| {
-            sum.queues.extend(next.queues);
-            sum.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
-            sum.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
-            sum.waits.extend(next.waits);
-            sum.applied = 0;
-        };
-        let mut reply = self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, add).await?;
+        let mut reply =
+            self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, wire::LimitsReply::append).await?;
         // A leader of an older release sends those of all queues.
         reply.queues.retain(|limits| caller.principal.may_use(&limits.queue));
         reply.waits.retain(|wait| caller.principal.may_use(&wait.queue));
@@ -46,16 +41,7 @@ impl FanOut {
     }
 
     pub(crate) async fn workers(&self, caller: &Caller) -> Result<wire::WorkersReply, Status> {
-        let add = |sum: &mut wire::WorkersReply, next: wire::WorkersReply| {
-            for worker in next.workers {
-                match sum.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
-                    Ok(place) => sum.workers[place].running += worker.running,
-                    Err(place) => sum.workers.insert(place, worker),
-                }
-            }
-            sum.applied = 0;
-        };
-        self.read_all(Method::Workers, &wire::WorkersRequest::default(), caller, add).await
+        self.read_all(Method::Workers, &wire::WorkersRequest::default(), caller, wire::WorkersReply::append).await
     }
 
     /// Reads one schedule, or all if the name is empty.
@@ -64,13 +50,7 @@ impl FanOut {
         if !name.is_empty() {
             return self.find_schedule(&request, caller).await;
         }
-        let add = |sum: &mut wire::SchedulesReply, next: wire::SchedulesReply| {
-            sum.schedules.extend(next.schedules);
-            sum.applied = 0;
-        };
-        let mut reply = self.read_all(Method::Schedules, &request, caller, add).await?;
-        reply.schedules.sort_by_cached_key(|status| status.schedule.as_ref().map(|schedule| schedule.name.clone()));
-        Ok(reply)
+        self.read_all(Method::Schedules, &request, caller, wire::SchedulesReply::append).await
     }
 
     /// Only one group has the schedule. The others are not waited for.

@@ -5,6 +5,10 @@ use std::{ops::ControlFlow, time::Instant};
 use prost::Message as _;
 use raftdeck_host::{clock::wall_ms, legacy};
 use raftdeck_jobs::{Job, JobId};
+use raftdeck_protocol::{
+    AsOf, LocalGroup as _,
+    search::{Collector, SLICE, Search, Step},
+};
 use raftdeck_shared::{
     client::PAGE_BYTES,
     groups::group_of_job,
@@ -15,7 +19,6 @@ use raftdeck_shared::{
 use tonic::Status;
 
 use super::{
-    AsOf, Collector, SLICE, Search,
     position::{self, Position},
     query_of,
 };
@@ -112,7 +115,7 @@ impl Collector for Rows {
 }
 
 /// Takes steps until the page is full, or `until` has passed and the caller can continue after the page.
-async fn page<Next: Future<Output = Result<super::Step<Rows>, Status>>>(
+async fn page<Next: Future<Output = Result<Step<Rows>, Status>>>(
     step: impl Fn(JobId, Rows) -> Next,
     mut before: JobId,
     limit: usize,
@@ -138,10 +141,13 @@ async fn page<Next: Future<Output = Result<super::Step<Rows>, Status>>>(
     }
 }
 
-impl Collector for Tally {
+#[derive(Clone, Default)]
+struct Counted(Tally);
+
+impl Collector for Counted {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
         let error = job.end.error.as_deref().unwrap_or_default();
-        self.add_group(wire::JobGroup {
+        self.0.add_group(wire::JobGroup {
             state: job.state.number().into(),
             handler: job.handler.to_string(),
             error: error_line(error).chars().take(ERROR_CHARS).collect(),
@@ -154,16 +160,16 @@ impl Collector for Tally {
 }
 
 /// Counts jobs for one slice of time.
-async fn count(search: &Search<'_>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, Status> {
+async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, Status> {
     let until = Instant::now() + SLICE;
     let mut reply = wire::ListReply::default();
     let mut tally = Tally::default();
     let mut next = Some(before);
     while let Some(before) = next {
-        let step = search.step(before, Tally::default()).await?;
+        let step = search.step(before, Counted::default()).await?;
         reply.applied = *as_of.applied.entry(search.group.id()).or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
-        tally.add_summary(step.found.into_summary());
+        tally.add_summary(step.found.0.into_summary());
         next = step.searched.next;
         if Instant::now() >= until {
             break;
@@ -186,11 +192,7 @@ mod tests {
             let id = before.0 - 1;
             found.jobs.extend(matches!(id, 7 | 40).then(|| wire::Job { id, ..Default::default() }));
             let searched = Searched { next: (id > 1).then_some(JobId(id)), jobs: 1 };
-            std::future::ready(Ok(super::super::Step {
-                found,
-                searched,
-                read: ReadAt { index: 200 - id, finished: 0 },
-            }))
+            std::future::ready(Ok(Step { found, searched, read: ReadAt { index: 200 - id, finished: 0 } }))
         };
         page(step, JobId(before), 50, Instant::now(), may_be_empty).await.unwrap()
     }

@@ -8,15 +8,17 @@ use raftdeck_shared::wire::ProblemCause;
 use super::Finding;
 
 /// Puts each effect under its root cause, and the worst problems first.
-pub(super) fn arrange(all: Vec<Finding>) -> Vec<Finding> {
+pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool) -> Vec<Finding> {
     let is_repeated = |finding: &Finding| all.iter().any(|other| repeats(finding, other));
     let repeated: Vec<bool> = all.iter().map(is_repeated).collect();
     let mut all: Vec<Finding> =
         all.into_iter().zip(repeated).filter(|(_, is_repeated)| !is_repeated).map(|(finding, _)| finding).collect();
     all.sort_by_key(|finding| finding.kind);
 
-    let causes: Vec<Option<usize>> =
-        all.iter().map(|effect| all.iter().position(|cause| explains(cause, effect))).collect();
+    let faults = all.iter().position(|finding| finding.kind == Kind::FaultInjected);
+    let cause =
+        |effect| all.iter().position(|cause| explains(cause, effect)).or(faults.filter(|_| is_injected(effect)));
+    let causes: Vec<Option<usize>> = all.iter().map(cause).collect();
     let roots: Vec<usize> = (0..all.len()).map(|at| root(&causes, at)).collect();
     let mut arranged = Vec::new();
     for (at, finding) in all.iter().enumerate() {
@@ -36,13 +38,13 @@ pub(super) fn arrange(all: Vec<Finding>) -> Vec<Finding> {
 }
 
 /// Problems that explain each other, such as those of two isolated nodes, are each their own root.
-fn root(causes: &[Option<usize>], start: usize) -> usize {
+pub(super) fn root(causes: &[Option<usize>], start: usize) -> usize {
     let mut chain = std::iter::successors(Some(start), |at| causes[*at]).take(causes.len());
     chain.find(|at| causes[*at].is_none()).unwrap_or(start)
 }
 
 /// Whether a finding only says less precisely what another one says.
-fn repeats(finding: &Finding, other: &Finding) -> bool {
+pub(super) fn repeats(finding: &Finding, other: &Finding) -> bool {
     finding.object == other.object
         && match finding.kind {
             Kind::Unreachable => other.kind.is_connection_failure() || other.kind == Kind::Silent,
@@ -51,19 +53,26 @@ fn repeats(finding: &Finding, other: &Finding) -> bool {
         }
 }
 
-fn explains(cause: &Finding, effect: &Finding) -> bool {
+pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
     // To an isolated node, all others seem to be down.
     if effect.kind.is_connection_failure() {
         return cause.kind == Kind::CutOff && effect.seen_from == std::slice::from_ref(&cause.node);
     }
     let is_same_object = cause.object == effect.object;
+    let is_same_work = cause.queue == effect.queue && cause.handler == effect.handler;
     let is_absent = cause.kind.is_connection_failure() || matches!(cause.kind, Kind::Unreachable | Kind::Silent);
     let is_slow = matches!(cause.kind, Kind::SlowDisk | Kind::SlowLink | Kind::Cause(ProblemCause::TooFar));
     let has_bad_disk = matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::Resyncing | Kind::SecondCopy);
     match effect.kind {
         Kind::CutOff | Kind::OlderRelease => is_same_object && (is_absent || cause.kind == Kind::SecondCopy),
         Kind::Silent => is_same_object && cause.kind == Kind::SlowDisk,
-        Kind::QuorumAtRisk => is_same_object && (is_absent || has_bad_disk || cause.kind == Kind::CutOff),
+        Kind::QuorumAtRisk => {
+            is_same_object
+                && (is_absent
+                    || has_bad_disk
+                    || matches!(cause.kind, Kind::CutOff | Kind::SlowDisk | Kind::FollowerBehind))
+        }
+        Kind::CommitsStalled => cause.kind == Kind::NoQuorum,
         Kind::FollowerBehind => is_same_object && (is_absent || is_slow || has_bad_disk),
         Kind::WritesRefused => {
             is_same_object && matches!(cause.kind, Kind::LowDisk | Kind::Cause(ProblemCause::Memory))
@@ -71,7 +80,11 @@ fn explains(cause: &Finding, effect: &Finding) -> bool {
         Kind::SlowCommits | Kind::Overloaded | Kind::FrequentElections | Kind::NoLeader => is_slow,
         Kind::LimitReached => cause.kind == Kind::QueueFull && cause.node == effect.node,
         Kind::UnknownOutcomes => matches!(cause.kind, Kind::FrequentElections | Kind::NoQuorum),
-        Kind::WorkerLost => is_same_object && cause.kind == Kind::NoWorker && cause.handler == effect.handler,
+        Kind::WorkerLost => is_same_work && matches!(cause.kind, Kind::NoWorker | Kind::PoisonJob),
+        Kind::HandlerFailing => is_same_work && matches!(cause.kind, Kind::WorkerFailing | Kind::PoisonJob),
+        Kind::JobsDiscarded => {
+            is_same_work && matches!(cause.kind, Kind::WorkerFailing | Kind::HandlerFailing | Kind::ScheduleFailing)
+        }
         Kind::Backlog | Kind::Throttled => is_same_object && cause.kind == Kind::JobStuck,
         Kind::HeldByKeys => {
             is_same_object
@@ -80,9 +93,7 @@ fn explains(cause: &Finding, effect: &Finding) -> bool {
         Kind::QueueFull => {
             is_same_object && matches!(cause.kind, Kind::NoWorker | Kind::JobStuck | Kind::Paused | Kind::Throttled)
         }
-        Kind::ScheduleFailing => {
-            cause.kind == Kind::HandlerFailing && cause.queue == effect.queue && cause.handler == effect.handler
-        }
+        Kind::ScheduleFailing => is_same_work && cause.kind == Kind::HandlerFailing,
         _ => false,
     }
 }

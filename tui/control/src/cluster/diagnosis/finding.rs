@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use raftdeck_diagnosis::{Kind, Severity};
+use raftdeck_diagnosis::{Command, Kind, Remedy, Severity};
 use raftdeck_shared::wire::{Problem, ProblemCause};
 use serde_json::{Value, json};
 
@@ -15,13 +15,19 @@ pub enum Object {
     Node(String),
     Queue(String),
     Schedule(String),
+    Worker(String),
+    User(String),
 }
 
 impl Object {
     pub fn name(&self) -> &str {
         match self {
             Object::Cluster => "cluster",
-            Object::Node(name) | Object::Queue(name) | Object::Schedule(name) => name,
+            Object::Node(name)
+            | Object::Queue(name)
+            | Object::Schedule(name)
+            | Object::Worker(name)
+            | Object::User(name) => name,
         }
     }
 }
@@ -32,6 +38,8 @@ impl fmt::Display for Object {
             Object::Cluster | Object::Node(_) => f.write_str(self.name()),
             Object::Queue(name) => write!(f, "queue {name}"),
             Object::Schedule(name) => write!(f, "schedule {name}"),
+            Object::Worker(name) => write!(f, "worker {name}"),
+            Object::User(name) => write!(f, "user {name}"),
         }
     }
 }
@@ -49,6 +57,9 @@ pub struct Finding {
     pub groups: BTreeSet<u64>,
     pub detail: String,
     pub since_ms: Option<u64>,
+    /// Without its effects.
+    pub(super) own_severity: Severity,
+    pub(super) remedy: Remedy,
     /// Who has seen it, other than the node itself.
     pub seen_from: Vec<String>,
     /// The problems that follow from this one. They have no effects of their own.
@@ -56,19 +67,44 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// The remedy of its kind, with the name of its queue.
     pub fn remedy(&self) -> String {
-        self.kind.remedy().replace("QUEUE", &self.queue)
+        self.remedy.to_string()
+    }
+
+    /// The command of its remedy, if that has one.
+    pub fn command(&self) -> Option<&Command> {
+        self.remedy.command.as_ref()
+    }
+
+    /// Whether the two are one problem, seen by other nodes or in other groups.
+    pub(super) fn is_same(&self, other: &Finding) -> bool {
+        self.kind == other.kind
+            && self.object == other.object
+            && (self.handler == other.handler || self.detail == other.detail)
+    }
+
+    pub(super) fn absorb(&mut self, other: Finding) {
+        self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
+        self.own_severity = self.own_severity.max(other.own_severity);
+        self.groups.extend(other.groups);
+        for witness in other.seen_from {
+            if !self.seen_from.contains(&witness) {
+                self.seen_from.push(witness);
+            }
+        }
     }
 
     pub(super) fn of(problem: &Problem, node: String, witness: &str) -> Finding {
         let kind = Kind::of(problem);
         let object = match kind {
+            Kind::WorkerFailing => Object::Worker(clean(&problem.worker)),
+            Kind::TokenExpires => Object::User(clean(&problem.user)),
             _ if !problem.schedule.is_empty() => Object::Schedule(clean(&problem.schedule)),
             _ if !problem.queue.is_empty() => Object::Queue(clean(&problem.queue)),
             Kind::NoQuorum
             | Kind::NoLeader
             | Kind::GroupLost
+            | Kind::CommitsStalled
             | Kind::BackupOverdue
             | Kind::FrequentElections
             | Kind::UnknownOutcomes
@@ -81,6 +117,8 @@ impl Finding {
         Finding {
             kind,
             object,
+            own_severity: Severity::of(problem),
+            remedy: Remedy::of(problem, &node),
             node,
             queue: clean(&problem.queue),
             handler: clean(&problem.handler),
@@ -98,7 +136,7 @@ impl Finding {
 
     /// A cause is as severe as its worst effect.
     pub fn severity(&self) -> Severity {
-        self.effects.iter().map(Finding::severity).fold(self.kind.severity(), Severity::max)
+        self.effects.iter().map(Finding::severity).fold(self.own_severity, Severity::max)
     }
 
     /// What is wrong, with the essential words first, for a line that may be cut.
@@ -109,6 +147,9 @@ impl Finding {
             Kind::Cause(ProblemCause::Memory) if self.effects.is_empty() => "memory is almost full".to_owned(),
             Kind::Cause(ProblemCause::Memory) => "memory is at its limit".to_owned(),
             Kind::Cause(ProblemCause::SetAside) => "has set corrupt files aside".to_owned(),
+            Kind::FaultInjected if self.effects.iter().any(|effect| effect.kind == Kind::NoQuorum) => {
+                format!("no quorum; {}", self.detail)
+            }
             kind if kind.is_connection_failure() => format!("unreachable ({}): {}", kind.name(), self.detail),
             _ => self.detail.clone(),
         }
@@ -133,13 +174,14 @@ impl Finding {
         line
     }
 
-    fn to_json(&self, effect_of: Option<usize>) -> Value {
+    pub(super) fn to_json(&self, effect_of: Option<usize>) -> Value {
         json!({
             "cause": self.kind.name(),
             "node": self.node,
             "detail": self.detail,
             "seen_from": self.seen_from,
             "remedy": self.remedy(),
+            "command": self.command().map(Command::words),
             "severity": self.severity().name(),
             "object": self.object.to_string(),
             "queue": (!self.queue.is_empty()).then_some(&self.queue),

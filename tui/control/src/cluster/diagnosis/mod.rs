@@ -5,6 +5,8 @@
 
 mod effects;
 mod finding;
+pub mod incidents;
+pub mod injected;
 mod quorum;
 
 use raftdeck_diagnosis::node::NodeSample;
@@ -31,14 +33,22 @@ pub struct Witness<'a> {
 
 /// Returns the problems, the worst first.
 pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
+    let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref().ok().copied()).collect();
+    let members = || statuses.iter().flat_map(|status| &status.known);
     let name_of = |id: u64| {
-        let node = nodes.iter().find(|node| node.id == Some(id));
-        node.map_or_else(|| format!("n{id}"), |node| node.name.clone())
+        let met = nodes.iter().find(|node| node.id == Some(id)).map(|node| node.name.clone());
+        let listed = || members().find(|member| member.node == id).map(|member| plain(&member.name));
+        met.or_else(listed).unwrap_or_else(|| format!("n{id}"))
     };
     let mut findings = Vec::new();
     for node in nodes {
         match &node.status {
-            Err(problem) => merge(&mut findings, Finding::of(problem, node.name.clone(), HERE)),
+            Err(problem) => {
+                // A node that has never answered goes by its address.
+                let member = members().find(|member| member.api == node.name);
+                let name = member.map_or_else(|| node.name.clone(), |member| name_of(member.node));
+                merge(&mut findings, Finding::of(problem, name, HERE));
+            }
             Ok(status) => {
                 // Nodes of earlier releases do not apply these rules themselves.
                 let evident = NodeSample::of_status(status).problems();
@@ -48,25 +58,22 @@ pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
             }
         }
     }
-    let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref().ok().copied()).collect();
     quorum::add(&mut findings, &statuses, &name_of);
-    effects::arrange(findings)
+    // A node's own report of its faults lags behind its list of them.
+    let faults = injected::describe(&statuses, &name_of);
+    findings.retain(|finding| finding.kind != Kind::FaultInjected || !faults.is_empty());
+    if let Some(finding) = findings.iter_mut().find(|finding| finding.kind == Kind::FaultInjected) {
+        finding.detail = format!("injected: {faults}");
+    }
+    let all_answer = statuses.len() == nodes.len();
+    effects::arrange(findings, |finding| injected::explains(&statuses, &name_of, all_answer, finding))
 }
 
 /// Keeps one finding for each object and kind, however many nodes and groups have it.
 fn merge(findings: &mut Vec<Finding>, new: Finding) {
-    let is_same = |known: &&mut Finding| {
-        known.kind == new.kind
-            && known.object == new.object
-            && (known.handler == new.handler || known.detail == new.detail)
-    };
-    let Some(known) = findings.iter_mut().find(is_same) else { return findings.push(new) };
-    known.since_ms = known.since_ms.into_iter().chain(new.since_ms).min();
-    known.groups.extend(new.groups);
-    for witness in new.seen_from {
-        if !known.seen_from.contains(&witness) {
-            known.seen_from.push(witness);
-        }
+    match findings.iter_mut().find(|known| known.is_same(&new)) {
+        Some(known) => known.absorb(new),
+        None => findings.push(new),
     }
 }
 

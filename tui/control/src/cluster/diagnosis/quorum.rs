@@ -18,6 +18,7 @@ struct GroupHealth {
     /// `None` in a cluster with one group.
     id: Option<u64>,
     state: State,
+    stalled_ms: Option<u64>,
     network: Network,
 }
 
@@ -40,6 +41,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
     for (state, kind, words) in [
         (State::Lost, Kind::GroupLost, "all replicas are lost"),
         (State::NoQuorum, Kind::NoQuorum, "no quorum"),
+        (State::Stalled, Kind::CommitsStalled, "nothing commits"),
         (State::Electing, Kind::NoLeader, "no leader"),
     ] {
         let affected: Vec<&GroupHealth> = groups.iter().filter(|group| group.state == state).collect();
@@ -49,13 +51,16 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         let ids: BTreeSet<u64> = affected.iter().filter_map(|group| group.id).collect();
         // An election is a problem only if a majority has lacked a leader for some time.
         let reporters = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
-        if state == State::Electing && affected.iter().all(|group| 2 * reporters <= group.network.voters.current.len())
+        let stalled_ms = affected.iter().filter_map(|group| group.stalled_ms).max();
+        if state == State::Electing
+            && stalled_ms.is_none()
+            && affected.iter().all(|group| 2 * reporters <= group.network.voters.current.len())
         {
             continue;
         }
-        let since_ms = absorb_cut_offs(findings, &ids);
+        let since_ms = absorb_cut_offs(findings, &ids).or(stalled_ms.map(|ms| newest.at_ms.saturating_sub(ms)));
         let detail = format!("{words}{}: requests are refused", in_groups(&ids));
-        findings.push(Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) });
+        merge(findings, Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) });
     }
     for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
         let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
@@ -70,19 +75,27 @@ fn health(statuses: &[&NodeStatus], newest: &NodeStatus) -> Vec<GroupHealth> {
     if !newest.groups.is_empty() {
         let all = groups::of(statuses.iter().copied()).into_iter();
         return all
-            .map(|group| GroupHealth { id: Some(group.id.0), state: group.state, network: group.network })
+            .map(|group| GroupHealth {
+                id: Some(group.id.0),
+                state: group.state,
+                stalled_ms: group.stalled_ms,
+                network: group.network,
+            })
             .collect();
     }
     let network = Network::of_group(Voters::of_status(newest), statuses.iter().copied());
     let has_leader = statuses.iter().any(|status| status.role() == Role::Leader && !is_frozen(status));
+    let stalled_ms = groups::stalled_ms(&network.voters, statuses.iter().copied());
     let state = if !network.has_quorum() {
         State::NoQuorum
+    } else if has_leader && stalled_ms.is_some() {
+        State::Stalled
     } else if has_leader {
         State::Ok
     } else {
         State::Electing
     };
-    vec![GroupHealth { id: None, state, network }]
+    vec![GroupHealth { id: None, state, stalled_ms, network }]
 }
 
 fn is_cut_off_in(finding: &Finding, groups: &BTreeSet<u64>) -> bool {

@@ -10,7 +10,8 @@ use crate::{
     cluster::one_node,
     commands::{
         cluster::{Cluster, Node},
-        execute::{ActionKind, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     text::count,
@@ -54,18 +55,8 @@ impl Execute for Heal {
     const IMPACT: Impact = Impact::Changes(ActionKind::Repair);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn confirmation(&self) -> Confirmation {
-        Confirmation::None
-    }
-
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let orders = self.orders(cluster)?;
-        let checks = orders.iter().map(|(node, _)| node.check_reachable());
-        // Without names, one node that answers is enough.
-        if !self.what.is_empty() || checks.clone().all(|check| check.is_err()) {
-            checks.collect::<Result<(), _>>()?;
-        }
-        Ok(Preview::default())
+    fn asks(&self) -> bool {
+        false
     }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
@@ -95,5 +86,22 @@ impl Execute for Heal {
         }
         lines.extend(unreachable.iter().map(|name| format!("{name}: not reachable")));
         Ok(Outcome::new(&json!({ "healed": healed, "unreachable": unreachable }), lines.join("\n")))
+    }
+}
+
+impl LivePreview for Heal {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let orders = self.orders(cluster)?;
+        let checks = orders.iter().map(|(node, _)| node.check_reachable());
+        // Without names, one node that answers is enough.
+        if !self.what.is_empty() || checks.clone().all(|check| check.is_err()) {
+            checks.collect::<Result<(), _>>()?;
+        }
+        let what = if self.what.is_empty() { "all nodes".to_owned() } else { self.what.join(", ") };
+        Ok(Preview::new(
+            format!("Heal {what}?"),
+            cluster.describe(&cluster.network),
+            "these injected faults have ended; killed nodes stay down",
+        ))
     }
 }

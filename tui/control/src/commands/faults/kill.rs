@@ -2,9 +2,10 @@
 //!
 //! Law: it reports success only when the process is gone: the node no longer answers, or answers from a new process.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
+use futures_util::future::join_all;
 use raftdeck_shared::wire::{KillFault, fault_spec::Fault};
 use serde_json::json;
 use tonic::Code;
@@ -17,8 +18,9 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
         group_effect,
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     launch::audit,
@@ -29,8 +31,9 @@ const GONE_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Kill {
-    /// Name of the node
-    node: String,
+    /// Names of the nodes, or `leader`
+    #[arg(value_name = "NODE", required = true, value_delimiter = ',')]
+    nodes: Vec<String>,
     /// Send SIGKILL; works on local nodes even if they hang or have faults disabled
     #[arg(long)]
     hard: bool,
@@ -41,35 +44,59 @@ impl Execute for Kill {
     const IMPACT: Impact = Impact::Changes(ActionKind::Kill);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let question = format!("Kill {}? The process dies immediately, as with kill -9.", self.node);
-        let faults = vec![(cluster.id(&self.node)?, Fault::Kill(KillFault {}))];
-        timed::preview(cluster, question, &faults, Duration::ZERO)
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let (node, pid) = match self.hard {
-            true => {
-                let folder = target.local("kill --hard")?;
-                let pid = folder.kill(&self.node)?;
-                audit::record(folder, folder.node(&self.node)?, "kill --hard", &target.caller);
-                (self.node.clone(), pid)
-            }
-            false => {
-                let view = View::gather(target).await;
-                let row = view.row(&self.node)?;
-                (row.name(), kill(target, row).await?)
-            }
-        };
-        let mut text = format!("{node} killed (pid {pid})");
-        if target.file.as_ref().is_none_or(|file| file.groups.count > 1)
+        let mut outcome = if self.hard { self.by_signal(target)? } else { self.by_fault(target).await? };
+        if !outcome.text.is_empty()
+            && target.file.as_ref().is_none_or(|file| file.groups.count > 1)
             && let Ok(cluster) = Cluster::gather(target).await
         {
-            text += &group_effect::warning(&cluster, &cluster.network);
+            outcome.text += &group_effect::warning(&cluster, &cluster.network);
         }
-        Ok(Outcome::new(&json!({ "node": node, "killed": true, "pid": pid }), text))
+        Ok(outcome)
     }
+}
+
+impl LivePreview for Kill {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let ids = self.nodes.iter().map(|name| cluster.id(name)).collect::<Result<BTreeSet<_>, _>>()?;
+        let dies = if ids.len() == 1 { "process dies" } else { "processes die" };
+        let question = format!("Kill {}? The {dies} immediately, as with kill -9.", cluster.names(&ids, ", "));
+        let faults = ids.into_iter().map(|id| (id, Fault::Kill(KillFault {}))).collect();
+        if self.hard && cluster.is_local {
+            return Ok(timed::unchecked_preview(cluster, question, &faults, Duration::ZERO));
+        }
+        timed::preview(cluster, question, &faults, Duration::ZERO)
+    }
+}
+
+/// Both ways check all names before they kill a node.
+impl Kill {
+    fn by_signal(&self, target: &Target) -> Result<Outcome, Failure> {
+        let folder = target.local("kill --hard")?;
+        let mut nodes = self.nodes.iter().map(|name| folder.node(name)).collect::<Result<Vec<_>, _>>()?;
+        nodes.sort_by_key(|node| node.id);
+        nodes.dedup_by_key(|node| node.id);
+        let outcomes = nodes.into_iter().map(|node| {
+            let pid = folder.kill(&node.name)?;
+            audit::record(folder, node, "kill --hard", &target.caller);
+            Ok(killed(&node.name, pid))
+        });
+        Ok(Outcome::of_each(outcomes.collect()))
+    }
+
+    async fn by_fault(&self, target: &Target) -> Result<Outcome, Failure> {
+        let view = View::gather(target).await;
+        let mut rows = self.nodes.iter().map(|name| view.row(name)).collect::<Result<Vec<_>, _>>()?;
+        rows.sort_by_key(|row| row.name());
+        rows.dedup_by_key(|row| row.name());
+        let kills = rows.into_iter().map(async |row| Ok(killed(&row.name(), kill(target, row).await?)));
+        Ok(Outcome::of_each(join_all(kills).await))
+    }
+}
+
+fn killed(node: &str, pid: u32) -> Outcome {
+    Outcome::new(&json!({ "node": node, "killed": true, "pid": pid }), format!("{node} killed (pid {pid})"))
 }
 
 /// Kills the process of a node, waits until it is gone, and returns its pid.

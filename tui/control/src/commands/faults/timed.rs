@@ -22,10 +22,12 @@ use crate::{
     cluster::{Target, one_node, quorum::Network},
     commands::{
         cluster::Cluster,
-        execute::{Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{Context, Execute, Impact, Outcome, Roles, Runs, roles},
         group_effect,
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
+    read::faults::place,
     text::{format_duration, ms, values},
 };
 
@@ -73,10 +75,6 @@ impl<F: SetFaults> Execute for Timed<F> {
     const IMPACT: Impact = Impact::Changes(ActionKind::Fault);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        preview(cluster, self.fault.question(cluster)?, &self.fault.faults(cluster)?, self.lasts)
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
@@ -84,6 +82,12 @@ impl<F: SetFaults> Execute for Timed<F> {
         let warning = group_effect::warning(&cluster, &after(&cluster, &faults));
         let outcome = self.fault.outcome(&cluster, set(target, &cluster, faults, self.lasts).await?, self.lasts)?;
         Ok(Outcome { text: outcome.text + &warning, ..outcome })
+    }
+}
+
+impl<F: SetFaults> LivePreview for Timed<F> {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        preview(cluster, self.fault.question(cluster)?, &self.fault.faults(cluster)?, self.lasts)
     }
 }
 
@@ -102,12 +106,6 @@ fn check(cluster: &Cluster, faults: &Faults) -> Result<(), String> {
         cluster.by_id(*node).map_or_else(|| Err(format!("{node} is not known")), |node| node.check_faults())?;
     }
     Ok(())
-}
-
-/// Where a fault is: `n1`, `n1 -> n2`, or `n1 - n2` for both directions.
-pub fn place(node: &str, fault: &Fault, name: impl Fn(NodeId) -> String) -> String {
-    let arrow = if matches!(fault, Fault::Cut(_)) { "-" } else { "->" };
-    faults::peer(fault).map_or_else(|| node.to_owned(), |peer| format!("{node} {arrow} {}", name(NodeId(peer))))
 }
 
 /// Sets all faults at the same time.
@@ -138,6 +136,11 @@ pub(super) fn preview(
     lasts: Duration,
 ) -> Result<Preview, Failure> {
     check(cluster, faults)?;
+    Ok(unchecked_preview(cluster, question, faults, lasts))
+}
+
+/// Does the same without asking whether the nodes take faults.
+pub(super) fn unchecked_preview(cluster: &Cluster, question: String, faults: &Faults, lasts: Duration) -> Preview {
     let after = after(cluster, faults);
     let hits_leader = cluster.leader.is_some_and(|leader| !after.can_lead(leader));
     let is_process = faults.iter().any(|(_, fault)| ends_process(fault));
@@ -150,13 +153,11 @@ pub(super) fn preview(
     };
     let end = if is_process { String::new() } else { format!("; ends by itself after {}", format_duration(lasts)) };
     let preview = Preview {
-        question,
-        now: cluster.describe(&cluster.network),
-        after: cluster.describe(&after),
         note: match (after.has_quorum(), hits_leader) {
             (true, true) => {
                 let leader = cluster.leader.map(|leader| cluster.name(leader)).unwrap_or_default();
-                format!("{leader} is the leader: submits wait until a new leader is elected (usually < 1 s).")
+                let usually = if cluster.election_timeout_ms < 1_000 { "usually < 1 s" } else { "some seconds" };
+                format!("{leader} is the leader: submits wait until a new leader is elected ({usually}).")
             }
             (true, false) => cost(cluster, faults),
             (false, _) => format!("No job is accepted until {}.", remedy(cluster, &after, is_process)),
@@ -164,10 +165,10 @@ pub(super) fn preview(
         undo: format!("{undo}{end}"),
         loses_quorum: !after.has_quorum(),
         hits_leader,
-        ..Preview::default()
+        ..Preview::new(question, cluster.describe(&cluster.network), cluster.describe(&after))
     };
     if cluster.groups.is_empty() {
-        return Ok(preview);
+        return preview;
     }
     let (lost, electing) =
         (group_effect::without_quorum(cluster, &after), group_effect::losing_leader(cluster, &after));
@@ -176,7 +177,7 @@ pub(super) fn preview(
         (None, Some(groups)) => format!("Writes to {groups} wait for an election (usually < 1 s)."),
         (None, None) => "Every leader keeps its quorum.".into(),
     };
-    Ok(Preview { note, loses_quorum: lost.is_some(), hits_leader: electing.is_some(), ..preview })
+    Preview { note, loses_quorum: lost.is_some(), hits_leader: electing.is_some(), ..preview }
 }
 
 fn after(cluster: &Cluster, faults: &Faults) -> Network {

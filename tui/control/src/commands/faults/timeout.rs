@@ -10,7 +10,8 @@ use super::timed::{self, Faults};
 use crate::{
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
 };
@@ -40,6 +41,16 @@ impl Execute for Timeout {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::Uninterrupted;
 
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let cluster = Cluster::gather(target).await?;
+        timed::set(target, &cluster, self.faults(&cluster)?, WITHIN).await?;
+        let text = format!("election timeout expires now: {}", self.nodes.join(", "));
+        Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
+    }
+}
+
+impl LivePreview for Timeout {
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
         let question = format!("Let the election timeout of {} expire now?", self.nodes.join(", "));
         let note = match cluster.leader {
@@ -48,13 +59,5 @@ impl Execute for Timeout {
         };
         let preview = timed::preview(cluster, question, &self.faults(cluster)?, WITHIN)?;
         Ok(Preview { note: note.into(), undo: "none".into(), ..preview })
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let cluster = Cluster::gather(target).await?;
-        timed::set(target, &cluster, self.faults(&cluster)?, WITHIN).await?;
-        let text = format!("election timeout expires now: {}", self.nodes.join(", "));
-        Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
     }
 }

@@ -8,12 +8,15 @@ use raftdeck_shared::{
 };
 use serde_json::json;
 
-use super::selection::{self, Selection};
+use super::{
+    dependents,
+    selection::{self, Selection},
+};
 use crate::{
     cluster::CALL_WITHIN,
     commands::{
-        cluster::Cluster,
-        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+        preview::{Bound, BoundPreview, Preview},
     },
     failure::Failure,
     text::{job_error, job_state},
@@ -29,30 +32,32 @@ impl Execute for Cancel {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            after: "cancelled, and not run again".into(),
-            note: "A running job ends when its worker learns of it; finished jobs stay as they are. Jobs that depend on them are cancelled too.".into(),
-            undo: "retry them (r), or retry --dependents".into(),
-            ..self.jobs.preview(BulkAction::Cancel, cluster)?
-        })
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        self.jobs.confirmation()
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        self.jobs.bind(BulkAction::Cancel, context, self.preview(&Cluster::default())?, |jobs| Cancel { jobs }).await
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
-        if self.jobs.is_by_id() {
-            return Ok(selection::each(&self.jobs.ids, async |id| cancel(&client, id).await).await);
-        }
-        self.jobs.run(BulkAction::Cancel, &client, &target.caller).await
+        let dependents = dependents::count(&self.jobs, BulkAction::Cancel, target).await;
+        let outcome = if self.jobs.is_by_id() {
+            selection::each(&self.jobs.ids, async |id| cancel(&client, id).await).await
+        } else {
+            self.jobs.run(BulkAction::Cancel, &client, &target.caller).await?
+        };
+        Ok(dependents.add_to(outcome))
+    }
+}
+
+impl BoundPreview for Cancel {
+    fn is_guarded(&self) -> bool {
+        self.jobs.has_idle_filter()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (preview, jobs) = self.jobs.bind(BulkAction::Cancel, "cancelled, and not run again", context).await?;
+        let dependents = dependents::count(&jobs, BulkAction::Cancel, &context.target()?).await;
+        let note = format!("{} A running job ends when its worker learns of it.", dependents.if_cancelled());
+        Ok(Bound::to(
+            Preview { note, undo: "retry them (r), or retry --dependents".into(), ..preview },
+            Cancel { jobs },
+        ))
     }
 }
 

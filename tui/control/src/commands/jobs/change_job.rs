@@ -4,12 +4,15 @@ use clap::Args;
 use raftdeck_shared::{client::BulkAction, wire::ChangeJobRequest};
 use serde_json::json;
 
-use super::selection::{self, Selection};
+use super::{
+    dependents,
+    selection::{self, Selection},
+};
 use crate::{
     cluster::{CALL_WITHIN, Target},
     commands::{
-        cluster::Cluster,
-        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+        preview::{Bound, BoundPreview, Preview},
     },
     failure::Failure,
     text::{job_error, job_state},
@@ -25,23 +28,21 @@ impl Execute for Suspend {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (after, undo) = ("suspended: they do not start".into(), "unsuspend them".into());
-        let note = "Later jobs with the same key may overtake them.".into();
-        Ok(Preview { after, note, undo, ..self.jobs.preview(BulkAction::Suspend, cluster)? })
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        self.jobs.confirmation()
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        self.jobs.bind(BulkAction::Suspend, context, self.preview(&Cluster::default())?, |jobs| Suspend { jobs }).await
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         run(BulkAction::Suspend, &self.jobs, target).await
+    }
+}
+
+impl BoundPreview for Suspend {
+    fn is_guarded(&self) -> bool {
+        self.jobs.has_idle_filter()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (preview, jobs) = self.jobs.bind(BulkAction::Suspend, "suspended: they do not start", context).await?;
+        let note = "Later jobs with the same key may overtake them.".into();
+        Ok(Bound::to(Preview { note, undo: "unsuspend them".into(), ..preview }, Suspend { jobs }))
     }
 }
 
@@ -55,25 +56,22 @@ impl Execute for Unsuspend {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (after, undo) = ("available, or scheduled until their time".into(), "suspend them".into());
-        let note = "They start after the jobs that are available already.".into();
-        Ok(Preview { after, note, undo, ..self.jobs.preview(BulkAction::Unsuspend, cluster)? })
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        self.jobs.confirmation()
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        self.jobs
-            .bind(BulkAction::Unsuspend, context, self.preview(&Cluster::default())?, |jobs| Unsuspend { jobs })
-            .await
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         run(BulkAction::Unsuspend, &self.jobs, target).await
+    }
+}
+
+impl BoundPreview for Unsuspend {
+    fn is_guarded(&self) -> bool {
+        self.jobs.has_idle_filter()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (preview, jobs) =
+            self.jobs.bind(BulkAction::Unsuspend, "available, or scheduled until their time", context).await?;
+        let note = "They start after the jobs that are available already.".into();
+        Ok(Bound::to(Preview { note, undo: "suspend them".into(), ..preview }, Unsuspend { jobs }))
     }
 }
 
@@ -87,25 +85,26 @@ impl Execute for Terminate {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (after, undo) = ("cancelled at once".into(), "retry them (r)".into());
-        let note = "A worker continues until its next heartbeat, and its result is refused. Jobs that depend on them are cancelled too.".into();
-        Ok(Preview { after, note, undo, ..self.jobs.preview(BulkAction::Terminate, cluster)? })
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let dependents = dependents::count(&self.jobs, BulkAction::Terminate, target).await;
+        Ok(dependents.add_to(run(BulkAction::Terminate, &self.jobs, target).await?))
     }
+}
 
-    fn confirmation(&self) -> Confirmation {
-        self.jobs.confirmation()
+impl BoundPreview for Terminate {
+    fn is_guarded(&self) -> bool {
+        self.jobs.has_idle_filter()
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        self.jobs
-            .bind(BulkAction::Terminate, context, self.preview(&Cluster::default())?, |jobs| Terminate { jobs })
-            .await
-    }
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        run(BulkAction::Terminate, &self.jobs, target).await
+        let (preview, jobs) = self.jobs.bind(BulkAction::Terminate, "cancelled at once", context).await?;
+        let dependents = dependents::count(&jobs, BulkAction::Terminate, &context.target()?).await;
+        let note = format!(
+            "{} A worker continues until its next heartbeat, and its result is refused.",
+            dependents.if_cancelled()
+        );
+        Ok(Bound::to(Preview { note, undo: "retry them (r)".into(), ..preview }, Terminate { jobs }))
     }
 }
 

@@ -8,7 +8,8 @@ use crate::{
     cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     text::count_jobs,
@@ -24,22 +25,25 @@ impl Execute for Event {
     const ROLES: Roles = roles::SUBMITTERS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            question: format!("Let event {} happen?", self.name),
-            now: "the jobs that wait for it are blocked".into(),
-            after: "they can run, unless they wait for something else".into(),
-            note: "Jobs that are submitted later wait for the next event.".into(),
-            undo: "none".into(),
-            ..Preview::default()
-        })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let request = EventRequest { name: self.name.clone(), session: None };
         let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
         let json = json!({ "event": self.name, "waiting": reply.waiting, "index": reply.index });
         Ok(Outcome::new(&json, format!("event {}: {} waited for it", self.name, count_jobs(reply.waiting))))
+    }
+}
+
+impl LivePreview for Event {
+    fn preview(&self, _: &Cluster) -> Result<Preview, Failure> {
+        Ok(Preview {
+            note: "Jobs that are submitted later wait for the next event.".into(),
+            undo: "none".into(),
+            ..Preview::new(
+                format!("Let event {} happen?", self.name),
+                "the jobs that wait for it are blocked",
+                "they can run, unless they wait for something else",
+            )
+        })
     }
 }

@@ -37,19 +37,19 @@ pub struct JobFilter {
     #[arg(long = "state", value_name = "STATE", value_parser = states_named)]
     pub states: Vec<States>,
     /// Only jobs of this queue
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_parser = not_empty)]
     pub queue: Option<String>,
     /// Only jobs of this handler
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_parser = not_empty)]
     pub handler: Option<String>,
     /// Only jobs of this batch
-    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = not_empty)]
     pub batch: Option<String>,
     /// Only jobs whose error contains this text, ignoring case
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = not_empty)]
     pub error: Option<String>,
     /// Only jobs whose payload contains this text, ignoring case
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "TEXT", value_parser = not_empty)]
     pub payload: Option<String>,
     /// Only jobs that finished (unfinished jobs: were submitted) longer ago than this
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
@@ -59,7 +59,11 @@ pub struct JobFilter {
     pub newer_than: Option<Duration>,
 }
 
-/// An empty query is refused: it may be a variable of a script that was never set.
+/// An empty filter is refused: it may be a variable of a script that was never set.
+fn not_empty(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("it is empty, which would select all jobs; expected a text") } else { Ok(text.to_owned()) }
+}
+
 fn query(text: &str) -> Result<Query, String> {
     let query: Query = text.parse().map_err(|error: QueryError| error.to_string())?;
     if query.is_empty() { Err("expected at least one condition".into()) } else { Ok(query) }
@@ -68,6 +72,12 @@ fn query(text: &str) -> Result<Query, String> {
 impl JobFilter {
     /// The request for a list. It has a query only for what nodes of earlier releases cannot do.
     pub fn request(&self) -> ListRequest {
+        let mut query =
+            self.query.clone().unwrap_or_default().with_payload(self.payload.as_deref().unwrap_or_default());
+        // In the field of the request, zero would mean any age.
+        if self.newer_than.is_some_and(|age| ms(age) == 0) {
+            query = query.and("since<0s".parse().expect("it is a query"));
+        }
         ListRequest {
             states: self.states.iter().flatten().map(|state| state.number().into()).collect(),
             queue: self.queue.clone().unwrap_or_default(),
@@ -76,25 +86,25 @@ impl JobFilter {
             error: self.error.clone().unwrap_or_default(),
             older_than_ms: self.older_than.map_or(0, ms),
             newer_than_ms: self.newer_than.map_or(0, ms),
-            query: self
-                .query
-                .clone()
-                .unwrap_or_default()
-                .with_payload(self.payload.as_deref().unwrap_or_default())
-                .to_string(),
+            query: query.to_string(),
             ..ListRequest::default()
         }
     }
 }
 
-/// Searches or counts to the end, and shows how far that is.
+/// Searches or counts to the end, and shows how far that is. The reply names the groups that it had to leave out.
 pub async fn search(client: &Client, request: ListRequest, caller: &Caller) -> Result<ListReply, Failure> {
     let progress = Progress::new(caller);
     let show = |so_far: &ListReply| {
         progress.show(|| describe_search(so_far));
         ControlFlow::Continue(())
     };
-    Ok(client.search(request, CALL_WITHIN, show).await?)
+    let reply = client.search(ListRequest { skip_unavailable: true, ..request.clone() }, CALL_WITHIN, show).await?;
+    if reply.unavailable_groups.is_empty() || !caller.is_command_line() {
+        return Ok(reply);
+    }
+    // A group may only be electing its leader, for which the command line waits.
+    Ok(client.search(request, CALL_WITHIN, show).await.unwrap_or(reply))
 }
 
 /// `searching: 3 found in 400000 jobs`
@@ -114,11 +124,13 @@ pub fn describe_unavailable(reply: &ListReply) -> Option<String> {
 
 /// Counts the jobs that match, and shows which errors they have.
 pub async fn summarize(client: &Client, request: ListRequest, caller: &Caller) -> Result<Outcome, Failure> {
-    let summary = search(client, ListRequest { summary: true, ..request }, caller).await?.summary.unwrap_or_default();
-    Ok(Outcome::new(&to_json(&summary), describe(&summary)))
+    let reply = search(client, ListRequest { summary: true, ..request }, caller).await?;
+    let failed = describe_unavailable(&reply);
+    let summary = reply.summary.unwrap_or_default();
+    Ok(Outcome { failed, ..Outcome::new(&summary_json(&summary), describe_summary(&summary)) })
 }
 
-fn to_json(summary: &JobSummary) -> Value {
+pub fn summary_json(summary: &JobSummary) -> Value {
     let group = |JobGroup { state, handler, error, jobs, newest, pattern }: &JobGroup| {
         json!({
             "jobs": jobs, "state": job_state(*state), "handler": handler, "error": error, "newest": newest, "pattern": pattern,
@@ -133,7 +145,7 @@ fn to_json(summary: &JobSummary) -> Value {
     })
 }
 
-fn describe(summary: &JobSummary) -> String {
+pub fn describe_summary(summary: &JobSummary) -> String {
     let mut text = count_jobs(summary.jobs);
     for group in summary.groups.iter().take(GROUPS_SHOWN) {
         text += &format!("\n{:>8}  {}  (such as job {})", group.jobs, describe_group(group), group.newest);

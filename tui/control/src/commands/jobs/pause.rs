@@ -2,14 +2,18 @@
 
 use clap::Args;
 use raftdeck_jobs::JobState;
-use raftdeck_shared::wire::{PauseQueueReply, QueueStatus};
+use raftdeck_shared::{
+    groups::GroupSet,
+    wire::{PauseQueueReply, QueueStatus},
+};
 use serde_json::json;
 
 use crate::{
     cluster::CALL_WITHIN,
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     text::count_jobs,
@@ -38,12 +42,18 @@ fn check(queue: &str, cluster: &Cluster) -> Result<(), String> {
 }
 
 /// The queue, and its jobs in one line.
-fn describe(cluster: &Cluster, name: &str) -> (QueueStatus, String) {
+fn describe(cluster: &Cluster, name: &str) -> Result<(QueueStatus, String), String> {
+    let holders = GroupSet::of_queue(name, cluster.groups.len().max(1));
+    if let Some(group) =
+        holders.iter().filter_map(|id| cluster.groups.get(id.position())).find(|group| !group.network.has_quorum())
+    {
+        return Err(format!("queue {name} is in {}, which has no quorum", group.id));
+    }
     let queue = cluster.queues.iter().find(|queue| queue.name == name).cloned().unwrap_or_default();
     let paused = if queue.paused { "paused; " } else { "" };
     let [available, running] = [JobState::Available, JobState::Running].map(|state| queue.count(state));
     let now = format!("{paused}{} waiting ({available} available), {running} running", count_jobs(queue.waiting()));
-    (queue, now)
+    Ok((queue, now))
 }
 
 fn outcome(queue: &str, paused: bool, reply: PauseQueueReply, what: &str) -> Outcome {
@@ -55,19 +65,6 @@ impl Execute for Pause {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        check(&self.queue, cluster)?;
-        let (queue, now) = describe(cluster, &self.queue);
-        Ok(Preview {
-            question: format!("Pause queue {}? No new jobs will start.", self.queue),
-            now,
-            after: format!("{} running jobs finish; the others wait until you resume", queue.count(JobState::Running)),
-            note: "The queue still accepts submits.".into(),
-            undo: "resume it (P)".into(),
-            ..Preview::default()
-        })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         check(&self.queue, &Cluster::gather(target).await?)?;
@@ -77,25 +74,44 @@ impl Execute for Pause {
     }
 }
 
+impl LivePreview for Pause {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        check(&self.queue, cluster)?;
+        let (queue, now) = describe(cluster, &self.queue)?;
+        Ok(Preview {
+            note: "The queue still accepts submits.".into(),
+            undo: "resume it (P)".into(),
+            ..Preview::new(
+                format!("Pause queue {}? No new jobs will start.", self.queue),
+                now,
+                format!("{} running jobs finish; the others wait until you resume", queue.count(JobState::Running)),
+            )
+        })
+    }
+}
+
 impl Execute for Resume {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
-
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (queue, now) = describe(cluster, &self.queue);
-        Ok(Preview {
-            question: format!("Resume queue {}?", self.queue),
-            now,
-            after: format!("{} can start", count_jobs(queue.count(JobState::Available))),
-            note: "They start by priority, then by time.".into(),
-            undo: "pause it (P)".into(),
-            ..Preview::default()
-        })
-    }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let reply = target.client_of_caller()?.resume_queue(&self.queue, CALL_WITHIN).await?;
         Ok(outcome(&self.queue, false, reply, if reply.changed { "resumed" } else { "is not paused" }))
+    }
+}
+
+impl LivePreview for Resume {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let (queue, now) = describe(cluster, &self.queue)?;
+        Ok(Preview {
+            note: "They start by priority, then by time.".into(),
+            undo: "pause it (P)".into(),
+            ..Preview::new(
+                format!("Resume queue {}?", self.queue),
+                now,
+                format!("{} can start", count_jobs(queue.count(JobState::Available))),
+            )
+        })
     }
 }

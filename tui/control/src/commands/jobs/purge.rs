@@ -1,5 +1,7 @@
 //! `purge`: deletes finished jobs.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError},
@@ -8,12 +10,12 @@ use raftdeck_shared::{
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::selection::{self, Selection};
+use super::selection::{self, Found, Selection};
 use crate::{
     cluster::CALL_WITHIN,
     commands::{
-        cluster::Cluster,
-        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+        preview::{Bound, BoundPreview, Preview},
     },
     failure::Failure,
     text::{count, job_state},
@@ -29,31 +31,11 @@ impl Execute for Purge {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview {
-            after: "they are gone on every node; the counts of their queues stay".into(),
-            note: "Waiting and running jobs are not affected.".into(),
-            undo: "none".into(),
-            ..self.jobs.preview(BulkAction::Purge, cluster)?
-        })
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        self.jobs.confirmation()
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        self.jobs.bind(BulkAction::Purge, context, self.preview(&Cluster::default())?, |jobs| Purge { jobs }).await
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
         if self.jobs.is_by_id() {
             return delete(&client, &self.jobs.ids).await;
-        }
-        if self.jobs.dry_run {
-            return self.jobs.count(BulkAction::Purge, &client, &target.caller).await;
         }
         let request = self.jobs.request(BulkAction::Purge)?;
         let sent = self.jobs.send(BulkAction::Purge, request, &client, &target.caller).await;
@@ -77,6 +59,21 @@ impl Execute for Purge {
             }
             (Err(error), _) => Err(error.into()),
         }
+    }
+}
+
+impl BoundPreview for Purge {
+    fn is_guarded(&self) -> bool {
+        self.jobs.has_idle_filter()
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let (preview, jobs) = self
+            .jobs
+            .bind(BulkAction::Purge, "they are gone on every node; the counts of their queues stay", context)
+            .await?;
+        let note = "Waiting and running jobs are not affected.".into();
+        Ok(Bound::to(Preview { note, undo: "none".into(), ..preview }, Purge { jobs }))
     }
 }
 
@@ -108,10 +105,19 @@ fn to_json(purge: &PurgeRequest, before_ms: u64, index: u64) -> Value {
 }
 
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
-    let unfinished = client.call(DeleteRequest { ids: ids.to_vec(), session: None }, CALL_WITHIN).await?.unfinished;
+    // The node takes a job that it does not have for a deleted one, so that a request can be repeated.
+    let ids = Vec::from_iter(BTreeSet::from_iter(ids.iter().copied()));
+    let found = selection::look_up(client, &ids).await?;
+    let absent =
+        Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent)).map(|(id, _)| *id));
+    let unfinished = client.call(DeleteRequest { ids: ids.clone(), session: None }, CALL_WITHIN).await?.unfinished;
     let failed =
         (!unfinished.is_empty()).then(|| format!("{} not finished: nothing to purge", selection::name(&unfinished)));
-    let purged = ids.len() - unfinished.len();
+    let purged = ids.len().saturating_sub(unfinished.len() + absent.len());
+    let mut text = format!("purged {}", count(purged, "job"));
+    if !absent.is_empty() {
+        text += &format!("; {} did not exist", selection::name(&absent));
+    }
     let json = json!({ "purged": purged, "unfinished": unfinished });
-    Ok(Outcome { failed, ..Outcome::new(&json, format!("purged {}", count(purged, "job"))) })
+    Ok(Outcome { failed, ..Outcome::new(&json, text) })
 }

@@ -5,17 +5,19 @@ use std::time::Duration;
 use clap::Args;
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError, Revived},
-    ids::JobId,
     wire::{BulkRequest, JobState as WireState, ListRequest, RetryReply, RetryRequest},
 };
 use serde_json::json;
 
-use super::selection::{self, Selection};
+use super::{
+    dependents,
+    selection::{self, Selection},
+};
 use crate::{
     cluster::{CALL_WITHIN, Target},
     commands::{
-        cluster::Cluster,
-        execute::{ActionKind, Bound, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
+        preview::{Bound, BoundPreview, Preview},
     },
     failure::Failure,
     text::{count, format_duration, job_error, job_state},
@@ -40,64 +42,50 @@ impl Execute for Retry {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let pace = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
-        let dependents =
-            if self.dependents { "; so are the jobs that their failure has cancelled, in their turn" } else { "" };
-        Ok(Preview {
-            after: format!("available now, with their ids and history{pace}{dependents}"),
-            note: "Running and completed jobs stay as they are. A finished job waits again for its parents; a blocked one no longer does.".into(),
-            undo: "cancel (c)".into(),
-            ..self.jobs.preview(BulkAction::Retry, cluster)?
-        })
-    }
-
-    fn confirmation(&self) -> Confirmation {
-        self.jobs.confirmation()
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        self.jobs
-            .bind(BulkAction::Retry, context, self.preview(&Cluster::default())?, |jobs| Retry { jobs, ..*self })
-            .await
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
         if self.jobs.is_by_id() {
             return Ok(selection::each(&self.jobs.ids, async |id| self.one(&client, id).await).await);
         }
-        if self.jobs.dry_run {
-            return self.jobs.count(BulkAction::Retry, &client, &target.caller).await;
-        }
         self.all(&client, target).await
     }
 }
 
-impl Retry {
-    async fn call(&self, client: &Client, id: u64) -> Result<RetryReply, ClientError> {
-        client
-            .call(RetryRequest { id, force: self.force, keep_waiting: self.dependents, session: None }, CALL_WITHIN)
-            .await
+impl BoundPreview for Retry {
+    fn is_guarded(&self) -> bool {
+        self.jobs.has_idle_filter()
     }
 
-    /// Retries the dependents of these jobs, if that was asked for. Returns their ids, and the end of a sentence about them.
-    async fn revive(&self, client: &Client, ids: &[JobId]) -> Result<(Vec<u64>, String), ClientError> {
-        if !self.dependents {
-            return Ok(Default::default());
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let rate = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
+        let after = format!("available now, with their ids and history{rate}");
+        let (preview, jobs) = self.jobs.bind(BulkAction::Retry, &after, context).await?;
+        let mut note = "Running and completed jobs stay as they are. A finished job waits again for its parents; a blocked one no longer does.".to_owned();
+        if self.dependents {
+            note = format!(
+                "{} {note}",
+                dependents::count(&jobs, BulkAction::Retry, &context.target()?).await.if_retried()
+            );
         }
-        let Revived { retried, refused } = client.retry_dependents(ids, CALL_WITHIN).await?;
-        let mut text = format!("; {} retried", count(retried.len(), "dependent job"));
-        text.extend(refused.values().next().map(|why| format!("; {} not, such as: {why}", refused.len())));
-        Ok((retried.into_iter().map(|id| id.0).collect(), text))
+        Ok(Bound::to(Preview { note, undo: "cancel (c)".into(), ..preview }, Retry { jobs, ..*self }))
+    }
+}
+
+impl Retry {
+    async fn call(&self, client: &Client, id: u64) -> Result<(RetryReply, Revived), ClientError> {
+        let request = RetryRequest { id, force: self.force, ..Default::default() };
+        if self.dependents {
+            return client.retry_with_dependents(request, CALL_WITHIN).await;
+        }
+        Ok((client.call(request, CALL_WITHIN).await?, Revived::default()))
     }
 
     async fn one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
         let failed = |error| job_error(id, &error);
-        let reply = self.call(client, id).await.map_err(failed)?;
+        let (reply, revived) = self.call(client, id).await.map_err(failed)?;
         let RetryReply { state, index, changed, ref refused, overrode } = reply;
-        let text = match reply.state() {
+        let mut text = match reply.state() {
             WireState::Blocked => format!("job {id} is blocked: it waits again for what it depends on"),
             WireState::Available if overrode => {
                 format!("job {id} is available now, and no longer waits for what it depended on")
@@ -109,12 +97,16 @@ impl Retry {
             WireState::Completed => return Err(format!("{refused}: there is nothing to retry")),
             _ => return Err(refused.clone()),
         };
-        let (dependents, revived) =
-            self.revive(client, &[JobId(id)]).await.map_err(|error| format!("{text}; its dependents: {error}"))?;
+        if self.dependents {
+            text += &format!("; {} retried", count(revived.retried.len(), "dependent job"));
+            text.extend(revived.refused.values().map(|why| format!("\nnot retried: {why}")));
+        }
+        let dependents = Vec::from_iter(revived.retried.iter().map(|id| id.0));
         let json = json!({
             "id": id, "state": job_state(state), "index": index, "retry_of": null, "overrode": overrode, "dependents": dependents,
+            "refusals": Vec::from_iter(revived.refused.values()),
         });
-        Ok(Outcome::new(&json, text + &revived))
+        Ok(Outcome::new(&json, text))
     }
 
     async fn all(&self, client: &Client, target: &Target) -> Result<Outcome, Failure> {
@@ -129,7 +121,8 @@ impl Retry {
             text += &format!("; {} refused, such as: {why}", reply.refused);
         }
         let failed = (reply.done == 0 && reply.refused > 0).then(|| "no job was retried".to_owned());
-        let json = json!({ "retried": reply.done, "skipped": reply.skipped, "dependents": reply.dependents });
+        let refusals = Vec::from_iter(reply.refusals.values());
+        let json = json!({ "retried": reply.done, "skipped": reply.skipped, "dependents": reply.dependents, "refusals": refusals });
         Ok(Outcome { failed, ..Outcome::new(&json, text) })
     }
 

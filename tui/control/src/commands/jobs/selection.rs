@@ -3,25 +3,32 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use clap::Args;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError},
+    ids::JobId,
     query::Query,
-    wire::{BulkReply, BulkRequest, ListRequest},
+    wire::{BulkReply, BulkRequest, Job, ListRequest},
 };
 use serde_json::json;
+use tonic::Code;
 
 use super::filter::{self, JobFilter};
 use crate::{
     caller::Caller,
     cluster::CALL_WITHIN,
     commands::{
-        cluster::Cluster,
-        execute::{Bound, Confirmation, Context, Outcome, Preview},
+        execute::{Context, Outcome},
+        preview::Preview,
+        verb::DRY_RUN,
     },
     failure::Failure,
     progress::Progress,
-    text::{count, count_jobs, ms, span_ms},
+    text::{count, count_jobs, job_state, ms, span_ms},
 };
+
+/// The maximum number of jobs that are read at a time.
+const PARALLEL_MAX: usize = 16;
 
 const FILTERS: [&str; 9] =
     ["query", "states", "queue", "handler", "batch", "error", "payload", "older_than", "newer_than"];
@@ -34,11 +41,8 @@ pub struct Selection {
     pub ids: Vec<u64>,
     #[command(flatten)]
     pub filter: JobFilter,
-    /// Count the matching jobs by error, without changing them
-    #[arg(long, conflicts_with = "ids")]
-    pub dry_run: bool,
-    /// Affect only the jobs counted by a dry run with the same filter; take the value from its --json output
-    #[arg(long, value_name = "COUNT", conflicts_with_all = ["ids", "dry_run"])]
+    /// Affect only the jobs counted by a dry run with the same filter; take `as_of` from its --json output
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["ids", DRY_RUN])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub as_of: Option<String>,
     /// The number of jobs that the question has shown.
@@ -52,11 +56,8 @@ impl Selection {
     }
 
     /// The query for an action. Refuses a filter for jobs to which the action does not apply.
-    fn query(&self, action: BulkAction) -> Result<Query, Failure> {
+    pub(super) fn query(&self, action: BulkAction) -> Result<Query, Failure> {
         let mut query = self.filter.request().conditions().map_err(|error| Failure::Usage(error.to_string()))?;
-        if query.is_empty() && self.filter.error.is_some() {
-            return Err(Failure::Usage("--error is empty, which would select all jobs; expected a text".into()));
-        }
         // Options such as `--older-than 0s` exclude no job.
         if query.is_empty() {
             query = "queue:*".parse().expect("it is a query");
@@ -64,40 +65,29 @@ impl Selection {
         action.selection(query).map_err(|error| Failure::Usage(error.to_string()))
     }
 
-    pub(super) fn confirmation(&self) -> Confirmation {
-        if self.dry_run {
-            Confirmation::None
-        } else if self.is_by_id() {
-            Confirmation::Live
-        } else {
-            Confirmation::Bound
-        }
+    /// Whether a filter excludes no job. Every job is older than zero, and scripts say so to select all of them.
+    pub(super) fn has_idle_filter(&self) -> bool {
+        self.filter.older_than.is_some_and(|age| ms(age) == 0)
     }
 
-    /// The question, before any count.
-    pub(super) fn preview(&self, action: BulkAction, cluster: &Cluster) -> Result<Preview, Failure> {
-        if self.is_by_id() {
-            let when = if action == BulkAction::Retry { " now" } else { "" };
-            let question = format!("{} {}{when}?", verb(action), name(&self.ids));
-            return Ok(Preview { question, now: states(cluster, &self.ids), ..Preview::default() });
-        }
-        let question = format!("{} the jobs that match {}?", verb(action), self.query(action)?);
-        Ok(Preview { question, now: "they are being counted".into(), ..Preview::default() })
-    }
-
-    /// Counts the jobs for the question. `command` makes the command for exactly these.
-    pub(super) async fn bind<C>(
+    /// Reads or counts the jobs. Returns the preview, and the selection of exactly these jobs.
+    pub(super) async fn bind(
         &self,
         action: BulkAction,
+        after: &str,
         context: &Context,
-        uncounted: Preview,
-        command: impl FnOnce(Selection) -> C,
-    ) -> Result<Bound<C>, Failure> {
+    ) -> Result<(Preview, Selection), Failure> {
         let target = context.target()?;
+        let client = target.client_of_caller()?;
+        if self.is_by_id() {
+            let jobs = if self.ids.len() == 1 { "job" } else { "jobs" };
+            let ids = Vec::from_iter(self.ids.iter().map(u64::to_string)).join(", ");
+            let now = states(&look_up(&client, &self.ids).await?);
+            return Ok((Preview::new(format!("{} {jobs} {ids}?", verb(action)), now, after), self.clone()));
+        }
         let query = self.query(action)?;
-        let request =
-            ListRequest { query: query.to_string(), summary: true, skip_unavailable: true, ..Default::default() };
-        let reply = filter::search(&target.client_of_caller()?, request, &target.caller).await?;
+        let request = ListRequest { query: query.to_string(), summary: true, ..Default::default() };
+        let reply = filter::search(&client, request, &target.caller).await?;
         let left_out = filter::describe_unavailable(&reply).map(|groups| format!("; {groups}")).unwrap_or_default();
         let summary = reply.summary.unwrap_or_default();
         let now = match summary.groups.first() {
@@ -110,17 +100,16 @@ impl Selection {
         let question = format!("{} {} with {query}?", verb(action), count_jobs(summary.jobs));
         let binding = if self.as_of.is_none() { vec!["--as-of".to_owned(), summary.as_of.clone()] } else { Vec::new() };
         let bound = Selection {
-            as_of: self.as_of.clone().or(Some(summary.as_of)),
+            as_of: self.as_of.clone().or(Some(summary.as_of.clone())),
             counted: Some(summary.jobs),
             ..self.clone()
         };
-        Ok(Bound { preview: Preview { question, now: now + &left_out, binding, ..uncounted }, command: command(bound) })
-    }
-
-    /// Counts the jobs that the action would take.
-    pub(super) async fn count(&self, action: BulkAction, client: &Client, caller: &Caller) -> Result<Outcome, Failure> {
-        filter::summarize(client, ListRequest { query: self.query(action)?.to_string(), ..Default::default() }, caller)
-            .await
+        let warnings =
+            Vec::from_iter(self.has_idle_filter().then(|| "--older-than is zero, so it excludes no job".to_owned()));
+        Ok((
+            Preview { binding, warnings, summary: Some(summary), ..Preview::new(question, now + &left_out, after) },
+            bound,
+        ))
     }
 
     pub(super) fn request(&self, action: BulkAction) -> Result<BulkRequest, Failure> {
@@ -153,9 +142,6 @@ impl Selection {
 
     /// Runs an action that has no options of its own on all jobs that match.
     pub(super) async fn run(&self, action: BulkAction, client: &Client, caller: &Caller) -> Result<Outcome, Failure> {
-        if self.dry_run {
-            return self.count(action, client, caller).await;
-        }
         let (reply, text) = self.send(action, self.request(action)?, client, caller).await?;
         Ok(Outcome::new(&json!({ action.participle(): reply.done, "skipped": reply.skipped }), text))
     }
@@ -184,12 +170,39 @@ pub(super) fn name(ids: &[u64]) -> String {
     }
 }
 
-/// Counts jobs by state, as far as the console lists them.
-fn states(cluster: &Cluster, ids: &[u64]) -> String {
-    let mut states: BTreeMap<&str, usize> = BTreeMap::new();
-    for state in ids.iter().filter_map(|id| cluster.jobs.get(id)) {
-        *states.entry(state).or_default() += 1;
-    }
-    let states: Vec<String> = states.iter().map(|(state, jobs)| format!("{jobs} {state}")).collect();
-    if states.is_empty() { format!("{}, not listed here", name(ids)) } else { states.join(", ") }
+pub(super) enum Found {
+    /// The job is without its payload and its result.
+    Job(Box<Job>),
+    Absent,
+    /// Its record is corrupt, for example. An action on it may still work.
+    Unreadable,
 }
+
+pub(super) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<Found>, ClientError> {
+    let get = async |id: &u64| match client.get(JobId(*id), 0, CALL_WITHIN).await.map(|reply| reply.job) {
+        Ok(Some(job)) => {
+            Ok(Found::Job(Box::new(Job { payload: Default::default(), result: Default::default(), ..job })))
+        }
+        Ok(None) | Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(Found::Absent),
+        Err(ClientError::Refused { .. }) => Ok(Found::Unreadable),
+        Err(error) => Err(error),
+    };
+    stream::iter(ids).map(get).buffered(PARALLEL_MAX).try_collect().await
+}
+
+/// Counts jobs by their state and queue.
+fn states(jobs: &[Found]) -> String {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for found in jobs {
+        let kind = match found {
+            Found::Job(job) => format!("{} in {}", job_state(job.state), job.queue),
+            Found::Absent => "not found".to_owned(),
+            Found::Unreadable => "not readable".to_owned(),
+        };
+        *counts.entry(kind).or_default() += 1;
+    }
+    Vec::from_iter(counts.iter().map(|(kind, jobs)| format!("{jobs} {kind}"))).join(", ")
+}
+
+#[cfg(test)]
+mod tests;

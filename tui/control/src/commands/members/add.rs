@@ -31,7 +31,8 @@ use crate::{
     },
     commands::{
         cluster::{Cluster, Node},
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     launch::{Folder, Started, ports},
@@ -71,37 +72,6 @@ impl Execute for Add {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
     const RUNS: Runs = Runs::Uninterrupted;
-
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let known = cluster.node(&self.node).ok().and_then(|node| node.id);
-        // A learner may be added again: to get a vote.
-        if known.is_some_and(|id| cluster.network.voters.contains(id)) {
-            return Err(format!("{} is already a member", self.node).into());
-        }
-        if self.api.is_none() && !cluster.is_local {
-            return Err(NOT_LOCAL.into());
-        }
-        let next = cluster.nodes.iter().filter_map(|node| node.id).max().map_or(1, |id| id.0 + 1);
-        let id = known.unwrap_or(NodeId(next));
-        let after = if self.learner { cluster.network.clone() } else { cluster.network.with_member(id) };
-        let mut named = cluster.clone();
-        named.nodes.push(Node { id: Some(id), name: self.node.clone(), api: String::new(), takes_faults: None });
-        Ok(Preview {
-            question: format!("Add {} to the cluster?", self.node),
-            now: cluster.describe(&cluster.network),
-            after: named.describe(&after),
-            note: match self.learner {
-                _ if !cluster.groups.is_empty() => "It gets its share of the replicas from the other nodes.".into(),
-                true => "It gets the log, but no vote.".into(),
-                false => {
-                    let needed = after.voters.current.len() / 2 + 1;
-                    format!("It gets its vote when it has caught up; a quorum then needs {needed} voters.")
-                }
-            },
-            undo: format!("remove {}", self.node),
-            ..Preview::default()
-        })
-    }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
@@ -149,6 +119,40 @@ impl Execute for Add {
             json["replicas"] = replicas.into();
         }
         Ok(Outcome::new(&json, text))
+    }
+}
+
+impl LivePreview for Add {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let known = cluster.node(&self.node).ok().and_then(|node| node.id);
+        // A learner may be added again: to get a vote.
+        if known.is_some_and(|id| cluster.network.voters.contains(id)) {
+            return Err(format!("{} is already a member", self.node).into());
+        }
+        if self.api.is_none() && !cluster.is_local {
+            return Err(NOT_LOCAL.into());
+        }
+        let next = cluster.nodes.iter().filter_map(|node| node.id).max().map_or(1, |id| id.0 + 1);
+        let id = known.unwrap_or(NodeId(next));
+        let after = if self.learner { cluster.network.clone() } else { cluster.network.with_member(id) };
+        let mut named = cluster.clone();
+        named.nodes.push(Node { id: Some(id), name: self.node.clone(), api: String::new(), takes_faults: None });
+        Ok(Preview {
+            note: match self.learner {
+                _ if !cluster.groups.is_empty() => "It gets its share of the replicas from the other nodes.".into(),
+                true => "It gets the log, but no vote.".into(),
+                false => {
+                    let needed = after.voters.current.len() / 2 + 1;
+                    format!("It gets its vote when it has caught up; a quorum then needs {needed} voters.")
+                }
+            },
+            undo: format!("remove {}", self.node),
+            ..Preview::new(
+                format!("Add {} to the cluster?", self.node),
+                cluster.describe(&cluster.network),
+                named.describe(&after),
+            )
+        })
     }
 }
 

@@ -10,7 +10,8 @@ use crate::{
     cluster::{Target, View, groups::State, placing, poll::Seen},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     text::{count, duration, ms},
@@ -33,17 +34,6 @@ impl Execute for Drain {
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let node = &cluster.node(&self.node)?.name;
-        let (used, unused) = (format!("{node} may hold replicas"), format!("{node} gets no replicas"));
-        let (question, now, after, undo) = match self.undo {
-            true => (format!("Use {node} again?"), unused, used, format!("drain {node}")),
-            false => (format!("Move all replicas off {node}?"), used, unused, format!("drain {node} --undo")),
-        };
-        let note = "Each new replica catches up before the old one leaves: jobs continue.".into();
-        Ok(Preview { question, now, after, note, undo, ..Preview::default() })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let (start, view) = (Instant::now(), placing::gather(target).await?);
@@ -61,6 +51,19 @@ impl Execute for Drain {
             false => format!("{node} drained in {took_ms} ms: {} moved", count(moved, "replica")),
         };
         Ok(Outcome::new(&json!({ "node": node, "drained": !self.undo, "moved": moved, "took_ms": took_ms }), text))
+    }
+}
+
+impl LivePreview for Drain {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let node = &cluster.node(&self.node)?.name;
+        let (used, unused) = (format!("{node} may hold replicas"), format!("{node} gets no replicas"));
+        let (question, now, after, undo) = match self.undo {
+            true => (format!("Use {node} again?"), unused, used, format!("drain {node}")),
+            false => (format!("Move all replicas off {node}?"), used, unused, format!("drain {node} --undo")),
+        };
+        let note = "Each new replica catches up before the old one leaves: jobs continue.".into();
+        Ok(Preview { note, undo, ..Preview::new(question, now, after) })
     }
 }
 

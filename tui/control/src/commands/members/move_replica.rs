@@ -13,7 +13,8 @@ use crate::{
     cluster::{placing, poll::Seen, select},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     text::{duration, ms},
@@ -37,18 +38,6 @@ impl Execute for Move {
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (group, from, to) = (self.group, &cluster.node(&self.from)?.name, &cluster.node(&self.to)?.name);
-        Ok(Preview {
-            question: format!("Move group {group} from {from} to {to}?"),
-            now: format!("the replica is on {from}"),
-            after: format!("the replica is on {to}"),
-            note: "Jobs continue. The controller may move other replicas to restore the balance.".into(),
-            undo: format!("move {group} {to} {from}"),
-            ..Preview::default()
-        })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let (group, start, view) = (self.group, Instant::now(), placing::gather(target).await?);
@@ -69,5 +58,20 @@ impl Execute for Move {
         let note = if stays { "" } else { "; the controller moves it again, to keep nodes and zones balanced" };
         let json = json!({ "group": group, "from": from, "to": to, "stays": stays, "took_ms": took_ms });
         Ok(Outcome::new(&json, format!("group {group} moved from {from} to {to} in {took_ms} ms{note}")))
+    }
+}
+
+impl LivePreview for Move {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let (group, from, to) = (self.group, &cluster.node(&self.from)?.name, &cluster.node(&self.to)?.name);
+        Ok(Preview {
+            note: "Jobs continue. The controller may move other replicas to restore the balance.".into(),
+            undo: format!("move {group} {to} {from}"),
+            ..Preview::new(
+                format!("Move group {group} from {from} to {to}?"),
+                format!("the replica is on {from}"),
+                format!("the replica is on {to}"),
+            )
+        })
     }
 }

@@ -31,7 +31,8 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     launch::{Folder, Stopped},
@@ -54,38 +55,6 @@ impl Execute for Remove {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
     const RUNS: Runs = Runs::Uninterrupted;
-
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (node, id) = (&self.node, cluster.id(&self.node)?);
-        if cluster.network.voters.all() == Nodes::from([id]) {
-            return Err(last_voter(node).into());
-        }
-        let after = cluster.network.without_member(id);
-        let hits_leader = cluster.leader == Some(id);
-        let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
-        let preview = Preview {
-            question: format!("Remove {node} from the cluster?{stops}"),
-            now: cluster.describe(&cluster.network),
-            after: cluster.describe(&after),
-            note: match after.has_quorum() {
-                true if hits_leader => format!("{node} is the leader: it hands over when its removal is committed."),
-                true => "The remaining nodes keep their quorum: jobs continue.".into(),
-                false => "The remaining nodes have no quorum: no job will be accepted.".into(),
-            },
-            undo: "none: a name is not used twice; add a new node instead".into(),
-            loses_quorum: !after.has_quorum(),
-            hits_leader,
-            ..Preview::default()
-        };
-        if cluster.groups.is_empty() {
-            return Ok(preview);
-        }
-        let note = match crate::commands::group_effect::names(cluster, |group| group.uses(id)) {
-            Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
-            None => "It has no replicas.".into(),
-        };
-        Ok(Preview { after: preview.now.clone(), note, loses_quorum: false, hits_leader: false, ..preview })
-    }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
@@ -124,6 +93,41 @@ impl Execute for Remove {
             text += &format!("\n{} will lack a replica until you add a node", count(unreplaced, "group"));
         }
         Ok(Outcome::new(&json, text))
+    }
+}
+
+impl LivePreview for Remove {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let (node, id) = (&self.node, cluster.id(&self.node)?);
+        if cluster.network.voters.all() == Nodes::from([id]) {
+            return Err(last_voter(node).into());
+        }
+        let after = cluster.network.without_member(id);
+        let hits_leader = cluster.leader == Some(id);
+        let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
+        let preview = Preview {
+            note: match after.has_quorum() {
+                true if hits_leader => format!("{node} is the leader: it hands over when its removal is committed."),
+                true => "The remaining nodes keep their quorum: jobs continue.".into(),
+                false => "The remaining nodes have no quorum: no job will be accepted.".into(),
+            },
+            undo: "none: a name is not used twice; add a new node instead".into(),
+            loses_quorum: !after.has_quorum(),
+            hits_leader,
+            ..Preview::new(
+                format!("Remove {node} from the cluster?{stops}"),
+                cluster.describe(&cluster.network),
+                cluster.describe(&after),
+            )
+        };
+        if cluster.groups.is_empty() {
+            return Ok(preview);
+        }
+        let note = match crate::commands::group_effect::names(cluster, |group| group.uses(id)) {
+            Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
+            None => "It has no replicas.".into(),
+        };
+        Ok(Preview { after: preview.now.clone(), note, loses_quorum: false, hits_leader: false, ..preview })
     }
 }
 

@@ -23,7 +23,8 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Confirmation, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     launch::{Folder, binary},
@@ -48,30 +49,17 @@ impl Execute for Restart {
     const IMPACT: Impact = Impact::Changes(ActionKind::Start);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn confirmation(&self) -> Confirmation {
-        if self.rolling { Confirmation::Live } else { Confirmation::None }
+    fn asks(&self) -> bool {
+        self.rolling
     }
 
     /// The console restarts a single node only if that is down: a running one would be stopped without a question.
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        if !cluster.is_local {
-            return Err("this is not a local cluster: restart its nodes on their hosts".into());
-        }
-        let Some(name) = &self.node else {
-            return Ok(Preview {
-                question: "Restart all nodes, one after the other?".into(),
-                now: cluster.describe(&cluster.network),
-                after: "all nodes run as new processes".into(),
-                note: "Nodes that are down start first. A node stops only while no quorum needs it.".into(),
-                ..Preview::default()
-            });
-        };
-        let node = cluster.node(name)?;
-        match node.takes_faults {
-            Some(_) => {
-                Err(format!("{} is already running; `restart --rolling` restarts running nodes", node.name).into())
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        match &self.node {
+            Some(name) if cluster.is_local && cluster.node(name)?.check_reachable().is_ok() => {
+                Err(format!("{name} is already running; `restart --rolling` restarts running nodes").into())
             }
-            None => Ok(Preview::default()),
+            _ => Ok(()),
         }
     }
 
@@ -87,6 +75,33 @@ impl Execute for Restart {
             text += &format!("\n{} had no quorum while {name} was down", count(needing, "group"));
         }
         Ok(Outcome::new(&json!({ "node": name, "pid": pid }), text))
+    }
+}
+
+impl LivePreview for Restart {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        if !cluster.is_local {
+            return Err("this is not a local cluster: restart its nodes on their hosts".into());
+        }
+        let Some(name) = &self.node else {
+            return Ok(Preview {
+                note: "Nodes that are down start first. A node stops only while no quorum needs it.".into(),
+                ..Preview::new(
+                    "Restart all nodes, one after the other?",
+                    cluster.describe(&cluster.network),
+                    "all nodes run as new processes",
+                )
+            });
+        };
+        let meanwhile = cluster.describe(&cluster.network.without(cluster.id(name)?));
+        Ok(Preview {
+            note: format!("Meanwhile: {meanwhile}."),
+            ..Preview::new(
+                format!("Restart {name}?"),
+                cluster.describe(&cluster.network),
+                format!("{name} runs as a new process"),
+            )
+        })
     }
 }
 
@@ -115,7 +130,13 @@ async fn rolling(target: &Target, folder: &Folder, within: Duration) -> Result<O
     let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
     let failed = loop {
         let done = match next(target, folder, &restarted, within).await {
-            Ok(Some(node)) => restart(target, folder, node).await.map(|pid| (node, pid)),
+            Ok(Some(node)) => {
+                let left =
+                    folder.file.nodes.iter().filter(|other| other.id != node.id && !restarted.contains(&other.id));
+                let left = String::from_iter(left.map(|other| format!(", then {}", other.name)));
+                target.caller.begin_step(format!("restarting {}{left}", node.name));
+                restart(target, folder, node).await.map(|pid| (node, pid))
+            }
             Ok(None) => break None,
             Err(why) => Err(why),
         };

@@ -7,7 +7,8 @@ use crate::{
     cluster::{InGroup, one_node},
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
 };
@@ -25,19 +26,6 @@ impl Execute for Snapshot {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        cluster.node(&self.node)?;
-        let quorum = cluster.describe(&cluster.network);
-        Ok(Preview {
-            question: format!("Snapshot the state of {} and compact its log?", self.node),
-            now: quorum.clone(),
-            after: quorum,
-            note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
-            undo: "none".into(),
-            ..Preview::default()
-        })
-    }
-
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &self.group.select(context.target()?).await?;
         let cluster = Cluster::gather(target).await?;
@@ -52,5 +40,17 @@ impl Execute for Snapshot {
             cut => format!("{name}: compacted {cut} entries; log now starts at {first}"),
         };
         Ok(Outcome::new(&json!({ "node": name, "first": first, "cut": reply.cut }), text))
+    }
+}
+
+impl LivePreview for Snapshot {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        cluster.node(&self.node)?;
+        let quorum = cluster.describe(&cluster.network);
+        Ok(Preview {
+            note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
+            undo: "none".into(),
+            ..Preview::new(format!("Snapshot the state of {} and compact its log?", self.node), quorum.clone(), quorum)
+        })
     }
 }

@@ -19,7 +19,8 @@ use crate::{
     },
     commands::{
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        preview::{LivePreview, Preview},
     },
     failure::Failure,
     text::ms,
@@ -42,36 +43,6 @@ impl Execute for Transfer {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
     const RUNS: Runs = Runs::Uninterrupted;
-
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (node, id) = (&self.node, cluster.id(&self.node)?);
-        if let group @ 2.. = self.group.id().0 {
-            return Ok(Preview {
-                question: format!("Make {node} the leader of group {group}?"),
-                now: "the controller has chosen the leader".into(),
-                after: format!("{node} leads, if other groups can restore the balance"),
-                note: NOTE.into(),
-                undo: format!("transfer NODE --group {group}"),
-                ..Preview::default()
-            });
-        }
-        if cluster.leader == Some(id) {
-            return Err(format!("{node} is already the leader").into());
-        }
-        if !cluster.network.voters.contains(id) {
-            return Err(format!("{node} has no vote: only a voter can lead").into());
-        }
-        let quorum = cluster.describe(&cluster.network);
-        Ok(Preview {
-            question: format!("Make {node} the leader?"),
-            now: quorum.clone(),
-            after: quorum,
-            note: NOTE.into(),
-            undo: cluster.leader.map_or_else(String::new, |leader| format!("transfer {}", cluster.name(leader))),
-            hits_leader: true,
-            ..Preview::default()
-        })
-    }
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
@@ -96,6 +67,36 @@ impl Execute for Transfer {
         let (term, took_ms) = (reply.term, ms(start.elapsed()));
         let json = json!({ "node": node, "from": from, "term": term, "took_ms": took_ms });
         Ok(Outcome::new(&json, format!("{node} is the leader in term {term} ({took_ms} ms)")))
+    }
+}
+
+impl LivePreview for Transfer {
+    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+        let (node, id) = (&self.node, cluster.id(&self.node)?);
+        if let group @ 2.. = self.group.id().0 {
+            return Ok(Preview {
+                note: NOTE.into(),
+                undo: format!("transfer NODE --group {group}"),
+                ..Preview::new(
+                    format!("Make {node} the leader of group {group}?"),
+                    "the controller has chosen the leader",
+                    format!("{node} leads, if other groups can restore the balance"),
+                )
+            });
+        }
+        if cluster.leader == Some(id) {
+            return Err(format!("{node} is already the leader").into());
+        }
+        if !cluster.network.voters.contains(id) {
+            return Err(format!("{node} has no vote: only a voter can lead").into());
+        }
+        let quorum = cluster.describe(&cluster.network);
+        Ok(Preview {
+            note: NOTE.into(),
+            undo: cluster.leader.map_or_else(String::new, |leader| format!("transfer {}", cluster.name(leader))),
+            hits_leader: true,
+            ..Preview::new(format!("Make {node} the leader?"), quorum.clone(), quorum)
+        })
     }
 }
 

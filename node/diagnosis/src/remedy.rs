@@ -1,0 +1,149 @@
+//! What to do about a problem: advice with the real names and, where one helps, a command.
+
+use std::fmt;
+
+use raftdeck_shared::{
+    plain::plain,
+    wire::{Problem, problem::Fix},
+};
+
+use crate::kind::Kind;
+
+/// The commands that a remedy can be. A node supplies only their names and numbers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    Resume { queue: String },
+    RetryFailed { queue: String, handler: String },
+    Terminate { job: u64 },
+    Quiet { worker: String },
+    Unquiet { worker: String },
+    SetRunning { queue: String, jobs: u32 },
+    SetWaiting { queue: String, jobs: u32 },
+    SetRate { queue: String, jobs: u32, period_ms: u64 },
+    PauseSchedule { schedule: String },
+    CreateToken { user: String },
+    Reload { node: String },
+    PurgeCompleted,
+    RenewCertificates,
+    Heal,
+}
+
+impl Command {
+    fn of(problem: &Problem, node: &str) -> Option<Command> {
+        let Problem { queue, handler, schedule, worker, user, job, fix_jobs: jobs, fix_period_ms: period_ms, .. } =
+            problem.clone();
+        Some(match (problem.fix(), Kind::of(problem)) {
+            (Fix::QuietWorker, _) => Command::Quiet { worker },
+            (Fix::UnquietWorker, _) => Command::Unquiet { worker },
+            (Fix::RaiseRunning, _) => Command::SetRunning { queue, jobs },
+            (Fix::RaiseWaiting, _) => Command::SetWaiting { queue, jobs },
+            (Fix::RaiseRate, _) => Command::SetRate { queue, jobs, period_ms },
+            (_, Kind::Paused) => Command::Resume { queue },
+            (_, Kind::HandlerFailing | Kind::JobsDiscarded) => Command::RetryFailed { queue, handler },
+            // With a last event, the job has finished, or may be innocent.
+            (_, Kind::JobStuck | Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
+            (_, Kind::ScheduleFailing) => Command::PauseSchedule { schedule },
+            (_, Kind::TokenExpires) => Command::CreateToken { user },
+            (_, Kind::ReloadFailed | Kind::HandlerUnavailable | Kind::HandlersDiffer) => {
+                Command::Reload { node: node.to_owned() }
+            }
+            (_, Kind::LowDisk | Kind::DiskFilling) => Command::PurgeCompleted,
+            (_, Kind::CertificateExpires) => Command::RenewCertificates,
+            (_, Kind::FaultInjected) => Command::Heal,
+            _ => return None,
+        })
+    }
+
+    /// The arguments of the program `raftdeck`.
+    pub fn words(&self) -> Vec<String> {
+        match self {
+            Command::Resume { queue } => on(&["resume"], queue),
+            Command::RetryFailed { queue, handler } => [
+                words(&["retry", "--state", "retryable", "--state", "discarded"]),
+                option("--queue", queue),
+                option("--handler", handler),
+            ]
+            .concat(),
+            Command::Terminate { job } => on(&["terminate"], &job.to_string()),
+            Command::Quiet { worker } => on(&["quiet"], worker),
+            Command::Unquiet { worker } => on(&["quiet", "--off"], worker),
+            Command::SetRunning { queue, jobs } => on(&["limit", "--merge", "--running", &jobs.to_string()], queue),
+            Command::SetWaiting { queue, jobs } => on(&["limit", "--merge", "--waiting", &jobs.to_string()], queue),
+            Command::SetRate { queue, jobs, period_ms } => {
+                on(&["limit", "--merge", "--rate", &format!("{jobs}/{}s", *period_ms as f64 / 1000.0)], queue)
+            }
+            Command::PauseSchedule { schedule } => on(&["schedule", "pause"], schedule),
+            Command::CreateToken { user } => on(&["token", "create"], user),
+            Command::Reload { node } => on(&["reload"], node),
+            Command::PurgeCompleted => words(&["purge", "--state", "completed"]),
+            Command::RenewCertificates => words(&["cert", "renew"]),
+            Command::Heal => words(&["heal"]),
+        }
+    }
+
+    fn effect(&self) -> &'static str {
+        match self {
+            Command::Resume { .. } => "lets its jobs start",
+            Command::RetryFailed { .. } => "then runs the jobs again",
+            Command::Terminate { .. } => "gives up the job",
+            Command::Quiet { .. } => "keeps jobs away from it",
+            Command::Unquiet { .. } => "gives the quiet one jobs again",
+            Command::SetRunning { .. } | Command::SetWaiting { .. } | Command::SetRate { .. } => "doubles the limit",
+            Command::PauseSchedule { .. } => "stops the schedule",
+            Command::CreateToken { .. } => "makes one",
+            Command::Reload { .. } => "then makes the node read its files",
+            Command::PurgeCompleted => "deletes completed jobs",
+            Command::RenewCertificates => "makes them",
+            Command::Heal => "ends them",
+        }
+    }
+}
+
+fn words(words: &[&str]) -> Vec<String> {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}
+
+/// A name must not be taken for an option.
+fn on(verb: &[&str], name: &str) -> Vec<String> {
+    let separator = if name.starts_with('-') { &["--"][..] } else { &[] };
+    words(&[verb, separator, &[name]].concat())
+}
+
+fn option(flag: &str, name: &str) -> Vec<String> {
+    if name.starts_with('-') { vec![format!("{flag}={name}")] } else { words(&[flag, name]) }
+}
+
+fn for_shell(words: &[String]) -> String {
+    shlex::try_join(words.iter().map(String::as_str)).unwrap_or_default()
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Remedy {
+    advice: String,
+    pub command: Option<Command>,
+}
+
+impl Remedy {
+    /// `node` is the name of the problem's node.
+    pub fn of(problem: &Problem, node: &str) -> Remedy {
+        let queue = &problem.queue;
+        let of_handler = [option("--queue", queue), option("--handler", &problem.handler)].concat();
+        let advice = Kind::of(problem)
+            .advice()
+            .replace("NODE", &for_shell(&words(&[node])))
+            .replace("{errors}", &for_shell(&[words(&["errors"]), of_handler].concat()))
+            .replace("{allow}", &for_shell(&on(&["limit", "--merge", "--max-wait", "unlimited"], queue)));
+        Remedy { advice, command: Command::of(problem, node) }
+    }
+}
+
+/// The text is safe to print.
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&plain(&self.advice))?;
+        match &self.command {
+            Some(command) => write!(f, "; `raftdeck {}` {}", plain(&for_shell(&command.words())), command.effect()),
+            None => Ok(()),
+        }
+    }
+}

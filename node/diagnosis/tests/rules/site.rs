@@ -1,0 +1,243 @@
+//! Producers and workers on the real state machine, in virtual time. Their behaviour is a function of the second.
+
+use raftdeck_diagnosis::{
+    Tracker,
+    scan::Scan,
+    waiting::{BusyWorkers, Executors, Inspection},
+};
+use raftdeck_jobs::{
+    Ack, Acks, Claim, Command, Failure, Failures, JobOption, JobState, Lease, Machine, NewJob, Op, QueueLimits,
+    Register, Reply, Report, SetLimits, Submit,
+};
+use raftdeck_shared::wire::Problem;
+use raftdeck_types::Progress;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+const START_MS: u64 = 86_400_000;
+const STEP_MS: u64 = 250;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Arrivals {
+    PerSecond(f64),
+    Bulk(usize),
+}
+
+pub(crate) struct Producer {
+    pub(crate) job: NewJob,
+    pub(crate) options: Vec<JobOption>,
+    arrivals: fn(u64) -> Arrivals,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Duty {
+    On,
+    /// It finishes its jobs and leaves.
+    Off,
+    Dead,
+}
+
+pub(crate) struct Worker {
+    name: String,
+    pub(crate) queues: Vec<&'static str>,
+    slots: usize,
+    /// It holds as many jobs as it has slots, and runs one at a time.
+    pub(crate) prefetches: bool,
+    pub(crate) registers: bool,
+    pub(crate) reports_progress: bool,
+    pub(crate) duty: fn(u64) -> Duty,
+    pub(crate) run_ms: fn(u64) -> u64,
+    pub(crate) failure_share: fn(u64) -> f64,
+    pub(crate) lease_ms: u64,
+    was_on: bool,
+    running: Vec<(Lease, u64)>,
+}
+
+pub(crate) struct Site {
+    machine: Machine,
+    rng: StdRng,
+    now_ms: u64,
+    producers: Vec<Producer>,
+    workers: Vec<Worker>,
+    scan: Scan,
+    tracker: Tracker,
+}
+
+impl Site {
+    pub(crate) fn new(seed: u64) -> Site {
+        Site {
+            machine: Machine::new(),
+            rng: StdRng::seed_from_u64(seed),
+            now_ms: START_MS,
+            producers: Vec::new(),
+            workers: Vec::new(),
+            scan: Scan::default(),
+            tracker: Tracker::default(),
+        }
+    }
+
+    /// The handler has the name of the queue.
+    pub(crate) fn producer(&mut self, queue: &str, arrivals: fn(u64) -> Arrivals) -> &mut Producer {
+        let job = NewJob { queue: queue.into(), handler: queue.into(), max_attempts: 20, ..NewJob::default() };
+        self.producers.push(Producer { job, options: Vec::new(), arrivals });
+        self.producers.last_mut().unwrap()
+    }
+
+    /// The workers of a queue are `QUEUE-1`, `QUEUE-2` and so on.
+    pub(crate) fn worker(&mut self, queue: &'static str, slots: usize, run_ms: fn(u64) -> u64) -> &mut Worker {
+        let name = format!("{queue}-{}", 1 + self.workers_of(queue).count());
+        self.workers.push(Worker {
+            name,
+            queues: vec![queue],
+            slots,
+            prefetches: false,
+            registers: true,
+            reports_progress: false,
+            duty: |_| Duty::On,
+            run_ms,
+            failure_share: |_| 0.0,
+            lease_ms: 3_600_000,
+            was_on: false,
+            running: Vec::new(),
+        });
+        self.workers.last_mut().unwrap()
+    }
+
+    pub(crate) fn workers_of(&mut self, queue: &'static str) -> impl Iterator<Item = &mut Worker> {
+        self.workers.iter_mut().filter(move |worker| worker.queues[0] == queue)
+    }
+
+    pub(crate) fn limit(&mut self, queue: &str, limits: QueueLimits) {
+        self.apply(Op::SetLimits(SetLimits { queue: queue.into(), limits }));
+    }
+
+    pub(crate) fn apply(&mut self, op: Op) -> Reply {
+        self.machine.apply(self.machine.applied() + 1, &Command::of(self.now_ms, op, None)).answers.remove(0).reply
+    }
+
+    pub(crate) fn second(&self) -> u64 {
+        (self.now_ms - START_MS) / 1_000
+    }
+
+    pub(crate) fn idle_queues(&self) -> Vec<&str> {
+        let queues = self.producers.iter().map(|producer| producer.job.queue.as_str());
+        queues.filter(|queue| self.machine.service().queue_counts(queue).get(JobState::Completed) == 0).collect()
+    }
+
+    /// Lets a second pass, and returns what a node would report.
+    pub(crate) fn step(&mut self) -> Vec<Problem> {
+        for _ in 0..1_000 / STEP_MS {
+            self.produce();
+            let mut workers = std::mem::take(&mut self.workers);
+            let first = self.rng.random_range(0..workers.len());
+            let (early, late) = workers.split_at_mut(first);
+            let mut order = Vec::from_iter(late.iter_mut().chain(early));
+            if self.rng.random() {
+                order.reverse();
+            }
+            for worker in order {
+                self.work(worker);
+            }
+            self.workers = workers;
+            self.now_ms += STEP_MS;
+        }
+        self.apply(Op::Tick);
+        if self.second().is_multiple_of(600) {
+            let changes = self.machine.take_changes();
+            self.machine.persisted(&changes);
+        }
+        let inspection = Inspection {
+            jobs: self.machine.service(),
+            executors: &Executors::default(),
+            elsewhere: &BusyWorkers::new(),
+            now_ms: self.now_ms,
+        };
+        let found = self.scan.step(inspection, &self.tracker.of_group(1));
+        self.tracker.update(found, Vec::new(), self.now_ms);
+        self.tracker.problems()
+    }
+
+    fn produce(&mut self) {
+        const TRIALS: u32 = 8;
+        let mut jobs = Vec::new();
+        for producer in &self.producers {
+            let count = match (producer.arrivals)(self.second()) {
+                Arrivals::Bulk(count) if self.now_ms.is_multiple_of(1_000) => count,
+                Arrivals::Bulk(_) => 0,
+                Arrivals::PerSecond(rate) => {
+                    let chance = rate * STEP_MS as f64 / 1000.0 / f64::from(TRIALS);
+                    (0..TRIALS).filter(|_| self.rng.random_bool(chance)).count()
+                }
+            };
+            jobs.extend((0..count).map(|_| (producer.job.clone(), producer.options.clone())));
+        }
+        if !jobs.is_empty() {
+            assert!(matches!(self.apply(Op::Submit(Submit::with_options(jobs))), Reply::Submitted(Ok(_))));
+        }
+    }
+
+    fn work(&mut self, worker: &mut Worker) {
+        let second = self.second();
+        let duty = (worker.duty)(second);
+        if duty == Duty::Dead {
+            return;
+        }
+        let is_on = duty == Duty::On;
+        let names = || worker.queues.iter().map(|queue| (*queue).into()).collect();
+        if worker.registers && (is_on != worker.was_on || (is_on && self.now_ms.is_multiple_of(30_000))) {
+            self.apply(Op::Register(Register {
+                worker: (*worker.name).into(),
+                handlers: names(),
+                stopping: !is_on,
+                ..Register::default()
+            }));
+        }
+        worker.was_on = is_on;
+        worker.running.retain(|&(lease, end_ms)| {
+            let Lease { job, token } = lease;
+            if self.now_ms < end_ms {
+                if worker.reports_progress && self.now_ms.is_multiple_of(5_000) {
+                    self.apply(Op::Report(Report {
+                        lease,
+                        progress: Box::new(Progress { done: second, total: 100_000, ..Progress::default() }),
+                    }));
+                }
+                return true;
+            }
+            if self.rng.random_bool((worker.failure_share)(second)) {
+                let failure = Failure { job, token, error: "503".into(), retry_after_ms: None, non_retryable: false };
+                self.apply(Op::Fail(Failures { failures: vec![failure] }));
+            } else {
+                self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result: Default::default() }] }));
+            }
+            false
+        });
+        let has_jobs = |queue: &&str| self.machine.service().queue_counts(queue).get(JobState::Available) > 0;
+        if !is_on || worker.running.len() == worker.slots || !worker.queues.iter().any(has_jobs) {
+            return;
+        }
+        let max_jobs = (worker.slots - worker.running.len()).try_into().unwrap();
+        let claim = Claim {
+            worker: (*worker.name).into(),
+            queues: names(),
+            handlers: names(),
+            max_jobs,
+            lease_ms: worker.lease_ms,
+            round_robin: false,
+        };
+        let Reply::Claimed(claimed) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
+        for job in claimed {
+            // A payload is the run time of its job, or makes the worker forget the job.
+            let payload = self.machine.service().job(job.id).unwrap().payload.clone();
+            let run_ms = match str::from_utf8(&payload).unwrap() {
+                "" => (worker.run_ms)(second) * self.rng.random_range(50..=150) / 100,
+                "poison" => continue,
+                ms => ms.parse().unwrap(),
+            };
+            let start_ms = match worker.running.last() {
+                Some((_, end_ms)) if worker.prefetches => *end_ms,
+                _ => self.now_ms,
+            };
+            worker.running.push((Lease { job: job.id, token: job.token }, start_ms + run_ms));
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The limits at which a leader refuses an operation for now.
+
+use raftdeck_types::{Name, size};
+
+use crate::state::ledger::{Holding, Usage};
+
+/// A limit that is reached, with its value and the offered one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Limit {
+    #[error("{live} jobs are not finished, the limit is {limit}")]
+    LiveJobs { live: usize, limit: usize },
+    #[error("{} jobs would wait in queue {queue}, the limit is {limit}", .waiting + 1)]
+    WaitingJobs { queue: Name, waiting: u64, limit: u64 },
+    #[error("{kept} idempotency keys{} are kept for 24 h each, the limit is {limit}", of_user(.user.as_ref()))]
+    IdempotencyKeys { user: Option<Name>, kept: usize, limit: usize },
+    #[error("{kept} events wait for groups that are down, the limit is {limit}")]
+    LateEvents { kept: usize, limit: usize },
+    #[error("user {user} would have {jobs} unfinished jobs, its share is {share}")]
+    ShareOfJobs { user: Name, jobs: u64, share: u64 },
+    #[error("{}, its share is {}", .usage.describe(.user), size::format(*.share))]
+    ShareOfMemory { user: Name, usage: Box<Usage>, share: u64 },
+    #[error(
+        "user {user} holds {} and needs {} for results of parents, its share is {}",
+        size::format(*.held), size::format(*.needed), size::format(*.share)
+    )]
+    ShareForResults { user: Name, held: u64, needed: u64, share: u64 },
+    #[error("user {user} would have {rows} {}, its share is {share}", .holding.as_str())]
+    ShareOfRows { user: Name, holding: Holding, rows: usize, share: usize },
+    #[error("{}, the limit for the keys of a user without a share is {}", .usage.describe(.user), size::format(*.limit))]
+    KeysWithoutShare { user: Name, usage: Box<Usage>, limit: u64 },
+}
+
+fn of_user(user: Option<&Name>) -> String {
+    user.map(|user| format!(" of user {user}")).unwrap_or_default()
+}

@@ -1,0 +1,261 @@
+//! Works a bulk action off: in one group after the other, it selects the next jobs and acts on them.
+//!
+//! Both requests of a step may be repeated, so an action outlasts a change of the leader.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raftdeck_jobs::{BulkChange, BulkStep, JobChange, JobId, Selection, limits::BULK_JOBS_MAX};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    client::BulkAction,
+    groups::GroupSet,
+    query::Query,
+    wire::{self, BulkReply},
+};
+use tokio::sync::watch;
+use tonic::Status;
+
+use super::{
+    action::{Action, Counts, REFUSALS_MAX},
+    steps::{Begin, Retried, RetrySelected, Select, Selected, Start, Stepped},
+};
+use crate::{AsOf, Caller as _, Host, PeerError, dependents, search};
+
+/// Retries in a second, unless the request has a rate. Thousands of jobs that start together may cause the next outage.
+const RETRY_RATE: u32 = 100;
+
+/// A bulk action that has passed its checks.
+pub struct Run<H: Host> {
+    steps: Action<H>,
+    request: wire::BulkRequest,
+    action: BulkAction,
+    /// The query of the request, with the states of the action and the queues of the caller.
+    query: Query,
+    as_of: AsOf,
+    reply: BulkReply,
+    /// Whether a change was sent to a group.
+    has_begun: bool,
+    /// The rate allows the next retries at this time.
+    next_retry: Duration,
+    /// The jobs that were retried, if their dependents are to follow.
+    retried: Vec<JobId>,
+    /// The jobs that a parent or a unique key has kept from their retry.
+    held_back: Vec<(GroupId, Selection)>,
+}
+
+impl<H: Host> std::fmt::Debug for Run<H> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Run").field("action", &self.action).finish_non_exhaustive()
+    }
+}
+
+impl<H: Host> Run<H> {
+    /// `arguments` are for the audit log.
+    pub fn new(
+        host: H,
+        caller: H::Caller,
+        request: &wire::BulkRequest,
+        arguments: Vec<String>,
+    ) -> Result<Run<H>, Status> {
+        let invalid = |error: raftdeck_shared::client::BulkError| Status::invalid_argument(error.to_string());
+        let action: BulkAction = request.action.parse().map_err(invalid)?;
+        if action != BulkAction::Retry && (request.rate > 0 || request.force || request.dependents) {
+            return Err(Status::invalid_argument(format!(
+                "rate, force and dependents are for retry, not for {action}"
+            )));
+        }
+        let query = action.selection(search::parse(&request.query)?).map_err(invalid)?;
+        let query = caller.confine(query)?;
+        let bulk = wire::BulkAction { action: action.to_string(), query: query.to_logged(), ..Default::default() };
+        Ok(Run {
+            steps: Action::new(host, caller, bulk, arguments),
+            query,
+            as_of: AsOf::parse_finished(&request.as_of)?,
+            request: request.clone(),
+            action,
+            reply: BulkReply::default(),
+            has_begun: false,
+            next_retry: Duration::ZERO,
+            retried: Vec::new(),
+            held_back: Vec::new(),
+        })
+    }
+
+    pub fn counts(&self) -> watch::Receiver<Counts> {
+        self.steps.counts.subscribe()
+    }
+
+    pub async fn run(mut self) -> Result<BulkReply, Status> {
+        let outcome = self.run_in_all_groups().await;
+        let Counts { done, skipped } = *self.steps.counts.borrow();
+        self.reply.finished = outcome.is_ok();
+        self.steps.end(outcome.is_ok()).await;
+        match outcome {
+            Ok(()) => {
+                Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
+            }
+            Err(status) if self.has_begun => Err(Status::unknown(format!(
+                "{} stopped after at least {done} jobs: {}",
+                self.action,
+                status.message()
+            ))),
+            Err(status) => Err(status),
+        }
+    }
+
+    async fn run_in_all_groups(&mut self) -> Result<(), Status> {
+        let groups = GroupSet::of_queues(&self.query.queues(), self.steps.host.group_count());
+        let is_meant = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
+        let meant = Vec::from_iter(groups.iter().filter(is_meant));
+        let starts = join_all(Vec::from_iter(meant.iter().map(|group| self.steps.ask(*group, &Begin)))).await;
+        // A group that is down must not keep the action from the others.
+        let mut outcome = Ok(());
+        let mut started = Vec::new();
+        for (group, start) in meant.into_iter().zip(starts) {
+            match start {
+                Ok(start) => started.push((group, start)),
+                Err(PeerError::OlderPeer(status) | PeerError::Refused(status)) => return Err(status),
+                Err(error) => outcome = Err(error.into()),
+            }
+        }
+        if let Some((group, _)) = started.first() {
+            self.steps.begin(*group).await;
+        }
+        // The end of a job may start a child in another group before the turn of that group. So blocked jobs end first.
+        if matches!(self.action, BulkAction::Cancel | BulkAction::Terminate) && started.len() > 1 {
+            for (group, start) in started.iter().filter(|(_, start)| start.has_blocked_jobs) {
+                let select = Select { only_blocked: true, ..self.first_select(*group, *start) };
+                outcome = outcome.and(self.run_in(*group, select).await);
+            }
+        }
+        for (group, start) in started {
+            let select = self.first_select(group, start);
+            outcome = outcome.and(self.run_in(group, select).await);
+        }
+        if groups.only().is_none() {
+            self.reply.index = 0;
+        }
+        outcome = outcome.and(self.retry_held_back().await);
+        // Also after an error, because a repeated request would no longer match their parents.
+        if !self.retried.is_empty() {
+            let revived = dependents::retry_in(&mut self.steps, &self.retried).await?;
+            self.reply.dependents = revived.dependents;
+            self.add_refusals(revived.refusals);
+        }
+        outcome
+    }
+
+    fn first_select(&mut self, group: GroupId, start: Start) -> Select {
+        Select {
+            started_at: start.applied,
+            only_blocked: false,
+            action: self.request.action.clone(),
+            query: self.request.query.clone(),
+            now_ms: *self.as_of.now_ms.get_or_insert(start.now_ms),
+            counted_at: self.as_of.applied.get(&group).copied(),
+            before: JobId(u64::MAX),
+            limit: if self.action == BulkAction::Retry {
+                (self.rate() as usize / 10).clamp(1, 100)
+            } else {
+                BULK_JOBS_MAX
+            },
+        }
+    }
+
+    async fn run_in(&mut self, group: GroupId, mut select: Select) -> Result<(), Status> {
+        loop {
+            let Selected { selection, uncounted, next } = self.steps.ask(group, &select).await?;
+            self.reply.index = selection.read.index;
+            let selected = selection.jobs.len() as u64;
+            // The selection of a step that is outdated is made again.
+            let Some(done) = self.act(group, selection).await? else { continue };
+            self.steps.counts.send_modify(|counts| {
+                counts.done += done;
+                // The pass over all jobs meets those again that are skipped here.
+                if !select.only_blocked {
+                    counts.skipped += uncounted + selected - done;
+                }
+            });
+            match next {
+                Some(next) => select.before = next,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Returns the number of jobs to which the action was done, or `None` if the selection is outdated.
+    async fn act(&mut self, group: GroupId, selection: Selection) -> Result<Option<u64>, Status> {
+        if selection.jobs.is_empty() {
+            return Ok(Some(0));
+        }
+        self.has_begun = true;
+        let change = match self.action {
+            BulkAction::Cancel => BulkChange::Cancel,
+            BulkAction::Purge => BulkChange::Delete,
+            BulkAction::Terminate => BulkChange::Other(JobChange::Terminate),
+            BulkAction::Suspend => BulkChange::Other(JobChange::Suspend),
+            BulkAction::Unsuspend => BulkChange::Other(JobChange::Unsuspend),
+            BulkAction::Retry => return self.retry(group, selection).await.map(Some),
+            other => return Err(Status::unimplemented(format!("this node cannot {other} jobs"))),
+        };
+        let stepped: Option<Stepped> = self.steps.ask(group, &BulkStep { change, selection }).await?;
+        let Some(Stepped { done, index }) = stepped else { return Ok(None) };
+        self.reply.index = index;
+        Ok(Some(done))
+    }
+
+    fn rate(&self) -> u32 {
+        if self.request.rate == 0 { RETRY_RATE } else { self.request.rate }
+    }
+
+    async fn retry(&mut self, group: GroupId, selection: Selection) -> Result<u64, Status> {
+        let host = &self.steps.host;
+        host.sleep(self.next_retry.saturating_sub(host.now())).await;
+        let started = host.now();
+        let request = RetrySelected { selection: selection.clone(), force: self.request.force };
+        let Retried { retried, refused } = self.steps.ask(group, &request).await?;
+        let done = retried.len() as u64;
+        self.next_retry = started + Duration::from_secs(done) / self.rate();
+        if self.request.dependents {
+            self.retried.extend(retried);
+        }
+        if !refused.is_empty() {
+            self.held_back.push((group, Selection { jobs: refused.keys().copied().collect(), ..selection }));
+        }
+        self.add_refusals(refused.into_iter().map(|(id, why)| (id.0, why)));
+        Ok(done)
+    }
+
+    /// A child is newer than its parent, so its turn comes first. It comes again, the oldest job first, as long as that helps.
+    async fn retry_held_back(&mut self) -> Result<(), Status> {
+        let mut has_helped = self.steps.counts.borrow().done > 0;
+        while has_helped && !self.held_back.is_empty() {
+            has_helped = false;
+            self.reply.refused = 0;
+            self.reply.refusals.clear();
+            let mut held_back = std::mem::take(&mut self.held_back);
+            held_back.sort_by_key(|(_, selection)| selection.jobs[0]);
+            for (group, selection) in held_back {
+                for job in &selection.jobs {
+                    let done = self.retry(group, Selection { jobs: vec![*job], ..selection }).await?;
+                    has_helped |= done > 0;
+                    self.steps.counts.send_modify(|counts| {
+                        counts.done += done;
+                        counts.skipped -= done;
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_refusals(&mut self, refusals: impl IntoIterator<Item = (u64, String)>) {
+        for (id, why) in refusals {
+            self.reply.refused += u64::from(self.reply.refusals.insert(id, why).is_none());
+            if self.reply.refusals.len() > REFUSALS_MAX {
+                self.reply.refusals.pop_last();
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Serves a claim over several groups for a caller that names none. It waits in all of them, and claims in one at a time.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Prospect;
+use raftdeck_shared::{
+    client::CLAIM_WAIT_MAX,
+    groups::GroupSet,
+    wire::{AwaitJobsRequest, ClaimReply, ClaimRequest, call::Request},
+};
+use tonic::Status;
+
+use crate::{Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
+
+/// Time for a group that did not answer the last time. A group that is down must not slow the workers of the others.
+const SILENT_MAX: Duration = Duration::from_millis(50);
+
+/// A claim of a session waits so long for a group that has become silent.
+const ELECTION_MAX: Duration = Duration::from_secs(2);
+
+/// Pause after a group has refused to wait.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// A claim that has passed its checks.
+struct Claiming<'a, H: Host> {
+    host: &'a H,
+    caller: &'a H::Caller,
+    /// It does not wait.
+    claim: ClaimRequest,
+    /// The end of the wait.
+    end: Duration,
+}
+
+/// Claims in the first of these groups that has jobs. `turn` chooses the group that is asked first.
+pub async fn claim<H: Host>(
+    host: &H,
+    caller: &H::Caller,
+    groups: GroupSet,
+    claim: ClaimRequest,
+    turn: usize,
+) -> Result<ClaimReply, Status> {
+    let claiming = Claiming::new(host, caller, claim);
+    let mut prospects = Vec::new();
+    let mut failure = None;
+    for (group, prospect) in claiming.prospects(groups, turn).await? {
+        match prospect {
+            Ok(prospect) => prospects.push((group, prospect)),
+            Err(PeerError::Refused(status)) => return Err(status),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    let mut nothing = match failure {
+        Some(error) if prospects.is_empty() => Err(error.into()),
+        _ => Ok(ClaimReply::default()),
+    };
+    prospects.retain(|(_, prospect)| *prospect != Prospect::Idle);
+    prospects.sort_by_key(|(_, prospect)| *prospect);
+    for (group, prospect) in prospects {
+        // A claim that is sent again gets what it has got there, and nothing else.
+        if prospect == Prospect::Done {
+            return Ok(host.claim(group, caller, &claiming.claim).await?);
+        }
+        let reply = claiming.claim_now(group).await?;
+        if !reply.jobs.is_empty() {
+            return Ok(reply);
+        }
+    }
+    let mut waiting: FuturesUnordered<_> = groups.in_turn(turn).map(|group| claiming.wait_in(group, 0)).collect();
+    while !claiming.time_left().is_zero()
+        && let Some(Some(group)) = timeout(host, claiming.time_left(), waiting.next()).await
+    {
+        let group = group?;
+        let reply = claiming.claim_now(group).await?;
+        if !reply.jobs.is_empty() {
+            return Ok(reply);
+        }
+        waiting.push(claiming.wait_in(group, reply.index));
+        nothing = Ok(ClaimReply::default());
+    }
+    nothing
+}
+
+/// Waits until a claim would get a job in any of its groups. Returns false at the end of its wait.
+pub async fn await_in_any<H: Host>(host: &H, caller: &H::Caller, claim: ClaimRequest) -> Result<bool, Status> {
+    let groups = GroupSet::of_queues(&claim.queues, host.group_count());
+    let wait_ms = claim.wait_ms.max(PAUSE.as_millis() as u64);
+    let claiming = Claiming::new(host, caller, ClaimRequest { wait_ms, ..claim });
+    let mut waiting: FuturesUnordered<_> = groups.iter().map(|group| claiming.wait_in(group, 0)).collect();
+    Ok(timeout(host, claiming.time_left(), waiting.next()).await.flatten().transpose()?.is_some())
+}
+
+impl<'a, H: Host> Claiming<'a, H> {
+    fn new(host: &'a H, caller: &'a H::Caller, claim: ClaimRequest) -> Self {
+        let end = host.now() + Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX);
+        Claiming { host, caller, claim: ClaimRequest { wait_ms: 0, ..claim }, end }
+    }
+
+    fn time_left(&self) -> Duration {
+        self.end.saturating_sub(self.host.now())
+    }
+
+    /// Asks all groups what the claim would get. One that is sent again must go where it has leased jobs, so it waits for a group
+    /// that may only be electing a leader.
+    async fn prospects(
+        &self,
+        groups: GroupSet,
+        turn: usize,
+    ) -> Result<Vec<(GroupId, Result<Prospect, PeerError>)>, Status> {
+        let host = self.host;
+        let call = &Request::Claim(self.claim.clone());
+        let predict = |group| async move {
+            self.probe(group);
+            let is_silent = host.memory().silent_since(group).is_some();
+            let time = if is_silent { SILENT_MAX } else { host.limit(OTHER_GROUP_MAX) };
+            (group, host.predict(group, self.caller, call, time).await)
+        };
+        let is_electing = |group| {
+            host.memory().silent_since(group).is_some_and(|since| host.now() < since + host.limit(ELECTION_MAX))
+        };
+        loop {
+            let asked = join_all(Vec::from_iter(groups.in_turn(turn).map(predict))).await;
+            if self.claim.session.is_none() || asked.iter().any(|(_, own)| matches!(own, Ok(Prospect::Done))) {
+                return Ok(asked);
+            }
+            match asked.iter().find(|(group, own)| own.is_err() && is_electing(*group)) {
+                None => return Ok(asked),
+                Some((_, Err(error))) if self.time_left().is_zero() => return Err(error.clone().into()),
+                Some(_) => host.sleep(SILENT_MAX).await,
+            }
+        }
+    }
+
+    /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.
+    fn probe(&self, group: GroupId) {
+        if self.host.memory().takes_probe(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
+            let host = self.host.clone();
+            // Any read will do, and every release knows this one.
+            self.host
+                .spawn(async move { drop(ask(&host, group, None, &ReadParents(Vec::new()), OTHER_GROUP_MAX).await) });
+        }
+    }
+
+    /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
+    async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, Status> {
+        match self.host.claim(group, self.caller, &self.claim).await {
+            Err(PeerError::NotDone(_) | PeerError::NoRoom(_)) => {
+                self.host.sleep(SILENT_MAX).await;
+                Ok(ClaimReply::default())
+            }
+            reply => Ok(reply?),
+        }
+    }
+
+    /// Returns the group when the claim would get a job there. Otherwise it returns only if the caller is refused.
+    async fn wait_in(&self, group: GroupId, after_index: u64) -> Result<GroupId, Status> {
+        loop {
+            let claim = Some(ClaimRequest { wait_ms: self.time_left().as_millis() as u64, ..self.claim.clone() });
+            match self.host.await_jobs(group, self.caller, AwaitJobsRequest { claim, after_index }).await {
+                Ok(true) => break,
+                // That leader cannot be asked, so the caller must try.
+                Err(PeerError::OlderPeer(_)) => {
+                    self.host.sleep(SILENT_MAX).await;
+                    break;
+                }
+                Err(PeerError::Refused(status)) => return Err(status),
+                Ok(false) | Err(_) => self.host.sleep(PAUSE).await,
+            }
+        }
+        self.host.memory().set_silent(group, false, self.host.now());
+        Ok(group)
+    }
+}

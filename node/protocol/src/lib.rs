@@ -1,0 +1,33 @@
+//! What nodes ask each other, and the algorithms that span groups.
+//!
+//! A [`PeerRequest`] goes to the leader of a group with [`ask`], and has a typed reply. Nothing here knows a clock, a socket or a
+//! thread: the server and the simulator each provide a [`Host`], and run the same code.
+//!
+//! | module | algorithm |
+//! |---|---|
+//! | [`claims`] | a claim over several groups |
+//! | [`schedule_names`] | keeps the names of schedules unique |
+//! | [`bulk`], [`dependents`] | acts on all jobs that match a query, and retries a pipeline |
+//! | [`retention`] | holds all groups together to `keep_finished` |
+//! | [`lookups`] | reads the parents and the lock that an operation needs |
+
+mod as_of;
+pub mod bulk;
+pub mod claims;
+pub mod dependents;
+mod error;
+mod host;
+mod local_group;
+pub mod lookups;
+mod memory;
+pub mod retention;
+pub mod schedule_names;
+pub mod search;
+
+pub use self::{
+    as_of::AsOf,
+    error::{PeerError, is_not_done, is_unknown, unexpected},
+    host::{Caller, Host, Kind, OTHER_GROUP_MAX, PeerRequest, ask, at_leader, serve, timeout},
+    local_group::{LocalGroup, Pending},
+    memory::Memory,
+};

@@ -1,0 +1,54 @@
+//! What a node remembers between requests. None of it is replicated, or outlasts the process.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use raftdeck_jobs::Name;
+use raftdeck_raft::GroupId;
+
+/// Its times are those of [`Host::now`](crate::Host::now).
+#[derive(Debug, Default)]
+pub struct Memory {
+    /// The groups that did not answer their last request.
+    silent: Mutex<BTreeMap<GroupId, Silence>>,
+    marked_names: Mutex<Vec<(GroupId, Name)>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    since: Duration,
+    probed_at: Duration,
+}
+
+impl Memory {
+    fn silent(&self) -> MutexGuard<'_, BTreeMap<GroupId, Silence>> {
+        self.silent.lock().expect("no holder panics")
+    }
+
+    pub fn silent_since(&self, group: GroupId) -> Option<Duration> {
+        self.silent().get(&group).map(|silence| silence.since)
+    }
+
+    pub fn set_silent(&self, group: GroupId, is_silent: bool, now: Duration) {
+        if is_silent {
+            self.silent().entry(group).or_insert(Silence { since: now, probed_at: now });
+        } else {
+            self.silent().remove(&group);
+        }
+    }
+
+    /// Whether a silent group is to be probed now.
+    pub(crate) fn takes_probe(&self, group: GroupId, every: Duration, now: Duration) -> bool {
+        let mut silent = self.silent();
+        let due = silent.get_mut(&group).filter(|silence| now >= silence.probed_at + every);
+        due.map(|silence| silence.probed_at = now).is_some()
+    }
+
+    /// The schedules that this node is adding.
+    pub(crate) fn marked_names(&self) -> MutexGuard<'_, Vec<(GroupId, Name)>> {
+        self.marked_names.lock().expect("no holder panics")
+    }
+}

@@ -1,0 +1,96 @@
+//! A node whose log is intact, but whose state machine lacks the entries that were compacted.
+//!
+//! A vote rests on the end of the log, so such a node votes. It cannot apply anything, so it does not campaign and takes no entries
+//! until a snapshot has replaced its state. It asks each leader for one.
+//!
+//! The state is the node's only copy of the compacted entries. So it may give that up only with proof that a majority has them without
+//! it, see [`Raft::may_drop_state`]. The model has the counterexample to doing so at any time.
+
+use crate::{Body, Index, NodeId, Raft, Rejection, Restart, Term, node::Node};
+
+impl Raft {
+    #[must_use]
+    pub fn lacks_state(&self) -> bool {
+        self.node.lacks_state
+    }
+
+    /// Whether its disk has lost neither entries nor the state.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        !self.is_damaged() && !self.lacks_state()
+    }
+
+    /// Whether it is offered a snapshot whose last entry was committed without this node.
+    #[must_use]
+    pub fn may_drop_state(&self) -> bool {
+        let Some(receiving) = &self.node.receiving else { return false };
+        let offered = &receiving.meta.start;
+        offered.index > self.node.commit && self.node.log.term_at(offered.index) != Some(offered.term)
+    }
+
+    /// What this node would start with after the loss of its state. All its writes must be durable.
+    #[must_use]
+    pub fn without_state(&self) -> Restart {
+        let log = &self.node.log;
+        let entries = log.range(Index(0), log.last().0).to_vec();
+        Restart { hard: self.node.hard(), start: log.start().clone(), entries, applied: Index(0) }
+    }
+
+    /// This node continues `before`, with the same log. If that begins at the first entry, the next heartbeat lets it apply all again.
+    pub fn replay_log_of(&mut self, before: &Raft) {
+        if !self.lacks_state() && (self.term(), self.log().last()) == (before.term(), before.log().last()) {
+            self.node.agreed = before.node.agreed;
+        }
+    }
+
+    /// Asks the leader for a snapshot in the place of the entries that this node lacks.
+    pub fn prefer_snapshot(&mut self) {
+        if let Some(leader) = self.leader().filter(|leader| *leader != self.id()) {
+            let last = self.node.log.last().0;
+            self.node.ask_for_snapshot(leader, last, last.next());
+        }
+    }
+}
+
+impl Node {
+    /// `prev` is that of the append which this answers.
+    pub(crate) fn ask_for_snapshot(&mut self, leader: NodeId, prev: Index, at_least: Index) {
+        let damaged = self.damage().is_some();
+        let rejection = Rejection { prev, hint: (Index(0), Term(0)), damaged, wants_snapshot: Some(at_least) };
+        self.send_now(leader, Body::Rejected(rejection));
+    }
+
+    /// Whether a snapshot as of this entry brings the node further.
+    pub(crate) fn can_use_snapshot(&self, index: Index) -> bool {
+        index > self.commit || (self.lacks_state && index == self.commit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Config, Envelope, HardState, LogStart, Membership, Origin, RoleKind, StorageId};
+
+    #[test]
+    fn a_node_without_its_state_votes_and_never_campaigns() {
+        let start = LogStart { index: Index(5), term: Term(1), membership: Membership::of([1, 2, 3].map(NodeId)) };
+        let found = Restart { hard: HardState { term: Term(1), ..HardState::default() }, start, ..Restart::default() };
+        let mut raft = Raft::new(Config::new(NodeId(1), StorageId(1), Membership::default(), 1), found);
+        (0..1_000).for_each(|_| raft.tick());
+        assert_eq!(raft.role(), RoleKind::Follower);
+
+        for (last, vote) in [(4, None), (5, Some(NodeId(2)))] {
+            let body = Body::RequestVote { pre: false, transfer: false, last: (Index(last), Term(1)) };
+            raft.receive(Envelope {
+                id: 1,
+                from: NodeId(2),
+                storage: StorageId(2),
+                to: NodeId(1),
+                origin: Origin::default(),
+                term: Term(2),
+                body,
+            });
+            assert_eq!(raft.voted_for(), vote);
+        }
+    }
+}

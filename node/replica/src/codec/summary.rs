@@ -1,0 +1,83 @@
+//! What observers learn about messages and log entries: their kind, and none of their data.
+
+use raftdeck_raft::{EntryKind, Index, Raft};
+use raftdeck_shared::wire::{
+    EntryPurpose, EntrySummary, MessageKind, RaftMessage, SentMessage, append_reply::Outcome, raft_message::Body,
+};
+
+use crate::group::{Command, Op};
+
+const ENTRIES_MAX: u64 = 12;
+
+/// A larger entry is not decoded, because the replica waits meanwhile.
+const ENTRY_BYTES_MAX: usize = 16 << 10;
+
+/// Summarizes a message, without its time and its fate. Repairs and requests for chunks have no summary.
+#[must_use]
+pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
+    let RaftMessage { group, from, to, term, message_id, .. } = *message;
+    let head = SentMessage { group, from, to, term, message_id, ..SentMessage::default() };
+    let summary = |kind: MessageKind, index: u64| SentMessage { kind: kind.into(), index, ..head };
+    Some(match message.body.as_ref()? {
+        Body::VoteRequest(request) if request.pre => summary(MessageKind::PreVoteRequest, request.last_index),
+        Body::VoteRequest(request) => summary(MessageKind::VoteRequest, request.last_index),
+        Body::VoteReply(vote) => SentMessage {
+            term: vote.asked_term,
+            refusal: vote.refusal,
+            refused_for: vote.refused_for,
+            ..summary(if vote.pre { MessageKind::PreVote } else { MessageKind::Vote }, 0)
+        },
+        Body::AppendRequest(append) => SentMessage {
+            entries: u32::try_from(append.entries.len()).unwrap_or(u32::MAX),
+            ..summary(MessageKind::Append, append.entries.last().map_or(append.prev_index, |entry| entry.index))
+        },
+        Body::AppendReply(reply) => match reply.outcome.as_ref()? {
+            Outcome::MatchIndex(index) => summary(MessageKind::AppendAccepted, *index),
+            Outcome::Rejected(rejection) => summary(MessageKind::AppendRejected, rejection.prev_index),
+        },
+        Body::HeartbeatRequest(heartbeat) => summary(MessageKind::Heartbeat, heartbeat.commit),
+        Body::HeartbeatReply(_) => summary(MessageKind::HeartbeatReply, 0),
+        Body::TimeoutNow(_) => summary(MessageKind::TimeoutNow, 0),
+        Body::SnapshotOffer(offer) => summary(MessageKind::Snapshot, offer.index),
+        Body::SnapshotChunk(chunk) => summary(MessageKind::Snapshot, chunk.index),
+        Body::SnapshotWanted(_) => return None,
+    })
+}
+
+/// Summarizes the last entries of a log, oldest first.
+#[must_use]
+pub fn of_last_entries(raft: &Raft) -> Vec<EntrySummary> {
+    let (last, _) = raft.log().last();
+    let first = Index(last.0.saturating_sub(ENTRIES_MAX) + 1);
+    let entries = raft.log().range(first, last);
+    let summaries = entries.iter().filter_map(|entry| {
+        Some(EntrySummary { index: entry.index.0, term: entry.term.0, purpose: purpose(&entry.kind)?.into() })
+    });
+    summaries.collect()
+}
+
+fn purpose(kind: &EntryKind) -> Option<EntryPurpose> {
+    match kind {
+        EntryKind::Noop => Some(EntryPurpose::NewLeader),
+        EntryKind::Membership(_) => Some(EntryPurpose::Membership),
+        EntryKind::Command(bytes) if bytes.len() > ENTRY_BYTES_MAX => None,
+        EntryKind::Command(bytes) => Command::decode(bytes).ok()?.calls.iter().map(|call| of_operation(&call.op)).min(),
+    }
+}
+
+fn of_operation(op: &Op) -> EntryPurpose {
+    use raftdeck_jobs::Op as Jobs;
+    match op {
+        Op::Jobs(op) if op.new_jobs().next().is_some() => EntryPurpose::Submit,
+        Op::Jobs(Jobs::Ack(_)) => EntryPurpose::Complete,
+        Op::Jobs(Jobs::Fail(_)) => EntryPurpose::Fail,
+        Op::Jobs(Jobs::Claim(_)) => EntryPurpose::Claim,
+        Op::Jobs(Jobs::Heartbeat(_)) => EntryPurpose::Renew,
+        Op::Jobs(Jobs::OpenSession(_) | Jobs::JoinSession(_)) => EntryPurpose::Session,
+        Op::Jobs(Jobs::Register(_)) => EntryPurpose::Worker,
+        Op::Jobs(Jobs::Tick) => EntryPurpose::Time,
+        Op::Keys(_) => EntryPurpose::Keys,
+        Op::Record(_) => EntryPurpose::Audit,
+        _ => EntryPurpose::Other,
+    }
+}

@@ -1,0 +1,83 @@
+//! Whether a group makes progress: which members store entries, and whether the commit index moves.
+//!
+//! This is the one definition behind the quorum that users are shown, readiness, and the diagnosis. Connections play no part in it.
+
+use std::collections::BTreeMap;
+
+use raftdeck_raft::{Index, NodeId, Raft, Term};
+
+/// A wait is a stall when it has taken both so long and so many of the longest election timeouts.
+const STALL_MS: u64 = 4_000;
+const STALL_ELECTIONS: u64 = 2;
+
+/// Ticks leave out the time for which the process was stopped.
+#[derive(Clone, Copy, Debug, Default)]
+struct Moment {
+    tick: u64,
+    ms: u64,
+}
+
+/// An index that is expected to move.
+#[derive(Clone, Copy, Debug, Default)]
+struct Wait {
+    index: Index,
+    since: Option<Moment>,
+}
+
+impl Wait {
+    fn follow(&mut self, index: Index, is_awaited: bool, now: Moment) {
+        if index != self.index || !is_awaited {
+            *self = Wait { index, since: None };
+        } else {
+            self.since.get_or_insert(now);
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    election_ticks: u64,
+    now: Moment,
+    commit: Wait,
+    /// What this node has on its disk and, at a leader, what each follower has.
+    stored: BTreeMap<NodeId, Wait>,
+}
+
+impl Progress {
+    pub(super) fn new(election_ticks: u64) -> Progress {
+        Progress { election_ticks, ..Progress::default() }
+    }
+
+    pub(super) fn tick(&mut self, raft: &Raft, now_ms: u64) {
+        self.now = Moment { tick: self.now.tick + 1, ms: now_ms };
+        let (last, _) = raft.log().last();
+        let is_member = raft.term() > Term(0) && raft.membership().contains(raft.id());
+        self.commit.follow(raft.commit(), is_member && (last > raft.commit() || !raft.in_touch()), self.now);
+
+        self.stored.retain(|node, _| *node == raft.id() || raft.followers().any(|(follower, _)| follower == *node));
+        let durable = raft.log().durable();
+        self.stored.entry(raft.id()).or_default().follow(durable, durable < last, self.now);
+        for (node, view) in raft.followers() {
+            // In an idle group, only its silence shows that a follower would store nothing.
+            let is_silent = view.heard_ticks_ago.is_some_and(|ticks| ticks > self.election_ticks);
+            self.stored.entry(node).or_default().follow(view.matched, view.matched < last || is_silent, self.now);
+        }
+    }
+
+    /// The members that store no entries, as far as this node knows.
+    pub fn stalled_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.stored.iter().filter(|(_, wait)| self.stalled_ms(wait).is_some()).map(|(node, _)| *node)
+    }
+
+    /// For how long this replica has waited in vain for a commit, or for a leader.
+    #[must_use]
+    pub fn commit_stalled_ms(&self) -> Option<u64> {
+        self.stalled_ms(&self.commit)
+    }
+
+    fn stalled_ms(&self, wait: &Wait) -> Option<u64> {
+        let since = wait.since?;
+        let ms = self.now.ms.saturating_sub(since.ms);
+        (ms >= STALL_MS && self.now.tick - since.tick >= STALL_ELECTIONS * self.election_ticks).then_some(ms)
+    }
+}

@@ -1,0 +1,75 @@
+//! Brings the settings of the files into the log, and with them the finished jobs that they no longer keep.
+//!
+//! After each write, the state database of the leader says which jobs have expired, and the leader proposes their deletion. No replica
+//! deletes a job without that entry, so all keep the same ones.
+
+use std::sync::Arc;
+
+use raftdeck_jobs::{Expiry, Op, Trim};
+use raftdeck_machine::{Feature, LogFormat};
+use raftdeck_raft::{GroupId, Index};
+use raftdeck_shared::cluster::JobSettings;
+
+use super::context::Context;
+use crate::group::{Call, Input, Ticket};
+
+/// The pause before a proposal is made again, in case the first was lost.
+pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Retention {
+    /// What the rules and the agreement were last made from; `None` after the configuration has changed.
+    basis: Option<Basis>,
+    agree_again_ms: Option<u64>,
+    /// What the last write has found, and by which rules.
+    expired: Option<(Vec<Expiry>, Arc<JobSettings>)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Basis {
+    format: LogFormat,
+    may_agree: bool,
+    membership: Index,
+}
+
+impl Retention {
+    pub(super) fn config_changed(&mut self) {
+        self.basis = None;
+    }
+
+    pub(super) fn found(&mut self, expired: Vec<Expiry>, rules: Arc<JobSettings>) {
+        self.expired = (!expired.is_empty()).then_some((expired, rules));
+    }
+
+    /// Comes before each round. Returns whether the rules have changed.
+    pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
+        let has_changed = self.follow_config(cx);
+        if let Some((expiries, rules)) = self.expired.take()
+            && rules == cx.retention_rules
+        {
+            cx.inputs.push(Input::Request(Ticket::OWN, Call::of(Op::Trim(Trim { before_ms: 0, expiries }))));
+        }
+        has_changed
+    }
+
+    fn follow_config(&mut self, cx: &mut Context) -> bool {
+        let Some(config) = &cx.settings.config else { return false };
+        let basis = Basis {
+            format: cx.replica.machine().format(),
+            may_agree: cx.settings.group == GroupId::FIRST
+                && cx.leads_with_all_entries()
+                && cx.replica.can_write(Feature::LoggedRetention),
+            membership: cx.raft().log().membership_index(),
+        };
+        if self.basis.replace(basis) == Some(basis) && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms) {
+            return false;
+        }
+        let agreed =
+            if basis.may_agree { config.agreement(cx.raft().id(), &cx.raft().membership().voters) } else { None };
+        self.agree_again_ms = agreed.is_some().then_some(cx.now_ms + REPEAT_AFTER_MS);
+        cx.replica.set_agreement(agreed.map(|settings| settings.to_toml()));
+
+        let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention(basis.format)));
+        before != cx.retention_rules
+    }
+}

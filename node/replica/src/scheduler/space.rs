@@ -1,0 +1,124 @@
+//! What may take the disk space of a node. The host measures the file system, so every file counts.
+//!
+//! | free space | what stops |
+//! |---|---|
+//! | below the limit | a leader takes no new data, unless a majority has room (`group::disk_space`) |
+//! | below the *floor*, half of the limit | a follower stores no new data and no snapshot, and a leader hands over |
+//!
+//! The groups of a node receive one large snapshot at a time.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use raftdeck_machine::Operation as _;
+use raftdeck_raft::{Append, Entry, EntryKind, Index};
+use tracing::warn;
+
+use super::context::Context;
+use crate::group::{Command, Input};
+
+/// So many snapshots that need no turn fit below the limit: twice the most groups of a node.
+const SMALL_SNAPSHOTS: u64 = 128;
+
+/// After so long at the floor, a follower asks for a snapshot. After a purge, that is smaller than its state.
+const SNAPSHOT_AFTER_MS: u64 = 10_000;
+
+/// Admits the snapshots of all groups of a node. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct SnapshotGate(Arc<AtomicBool>);
+
+/// Lets one group receive a snapshot, until it is dropped.
+#[derive(Debug)]
+pub(super) struct Turn(Option<SnapshotGate>);
+
+impl Turn {
+    pub(super) fn take(cx: &Context, snapshot_bytes: u64) -> Option<Turn> {
+        if snapshot_bytes <= cx.disk.limit_bytes / SMALL_SNAPSHOTS {
+            return Some(Turn(None));
+        }
+        let gate = &cx.settings.snapshot_gate;
+        let was_taken = gate.0.swap(true, Ordering::AcqRel);
+        if was_taken { None } else { Some(Turn(Some(gate.clone()))) }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if let Some(gate) = &self.0 {
+            gate.0.store(false, Ordering::Release);
+        }
+    }
+}
+
+/// Keeps a follower from filling its disk.
+#[derive(Debug, Default)]
+pub(super) struct Floor {
+    declined: Option<Declined>,
+}
+
+#[derive(Debug)]
+struct Declined {
+    since_ms: u64,
+    /// The commit index of the leader, and since when it has not moved.
+    commit: Index,
+    commit_since_ms: u64,
+}
+
+impl Floor {
+    /// Whether an append is to be treated as lost.
+    pub(super) fn declines(&mut self, cx: &mut Context, append: &Append) -> bool {
+        let has_plenty = cx.disk.free_bytes / 2 >= cx.disk.limit_bytes;
+        if has_plenty || cx.disk.has_room_for(needed_bytes(cx, append)) {
+            self.declined = None;
+            return false;
+        }
+        let log = cx.raft().log();
+        let (prev, prev_term) = append.prev;
+        // Behind an append of this round, one beyond the log may still continue it.
+        let is_probe = prev > log.last().0 && !cx.inputs.iter().any(|input| matches!(input, Input::Message(_)));
+        let mut new = append.entries.iter().filter(|entry| log.term_at(entry.index) != Some(entry.term));
+        if log.term_at(prev).is_some_and(|term| term != prev_term)
+            || is_probe
+            || cx.raft().lacks_state()
+            || !new.any(adds_data)
+        {
+            return false;
+        }
+        let now_ms = cx.now_ms;
+        let declined = self.declined.get_or_insert_with(|| {
+            warn!("stores no new data until it has disk space again: {}", cx.disk);
+            Declined { since_ms: now_ms, commit: append.commit, commit_since_ms: now_ms }
+        });
+        if std::mem::replace(&mut declined.commit, append.commit) != append.commit {
+            declined.commit_since_ms = now_ms;
+        }
+        // The leader has admitted these before it knew. They must not block the purge behind them.
+        let is_pending = append.entries.last().is_some_and(|last| last.index > append.commit);
+        if is_pending && now_ms - declined.commit_since_ms >= cx.election_ms() {
+            self.declined = None;
+            return false;
+        }
+        if now_ms - declined.since_ms >= SNAPSHOT_AFTER_MS && append.commit > log.last().0 {
+            cx.inputs.push(Input::PreferSnapshot);
+        }
+        true
+    }
+
+    pub(super) fn is_declining(&self, cx: &Context) -> bool {
+        self.declined.is_some() && cx.disk.is_low()
+    }
+}
+
+/// What an append, and the entries that the state database does not have yet, will take: each is written to a database and to its write-ahead log.
+fn needed_bytes(cx: &Context, append: &Append) -> u64 {
+    let log = cx.raft().log();
+    let weigh = |entries: &[Entry]| entries.iter().map(Entry::weight_bytes).sum::<usize>() as u64;
+    2 * weigh(log.range(cx.persisted.next(), log.last().0)) + 4 * weigh(&append.entries)
+}
+
+fn adds_data(entry: &Entry) -> bool {
+    let EntryKind::Command(bytes) = &entry.kind else { return false };
+    Command::decode(bytes).is_ok_and(|command| command.calls.iter().any(|call| call.op.free_space_percent() > 0))
+}

@@ -1,0 +1,98 @@
+//! Breaks any number of nodes under load, and compares the diagnosis with what is really committed.
+//!
+//! Invariants: a group that has committed nothing for ten seconds is diagnosed as stalled. One that commits is not, and after the
+//! faults no member counts as stalled.
+
+use raftdeck_diagnosis::commits;
+use raftdeck_raft::NodeId;
+use raftdeck_replica::status::group_status;
+use raftdeck_scenario::messages::Traffic;
+use raftdeck_shared::wire::GroupStatus;
+use rand::{RngExt as _, seq::IteratorRandom as _};
+
+use super::{Run, way_back::LIGHT_JOB_BYTES};
+use crate::{cluster::Cluster, violation::Violation};
+
+const DETECTION_MS: u64 = 10_000;
+const OUTAGE_MS: u64 = 14_000;
+const CHECK_INTERVAL_MS: u64 = 1_000;
+
+impl Run<'_> {
+    pub(super) fn diagnose_outage(&mut self) -> Result<(), Violation> {
+        let ids = self.nodes.first().ids();
+        let count = self.rng.random_range(1..=ids.len());
+        let broken = ids.iter().copied().sample(&mut self.rng, count);
+        for &node in &broken {
+            self.break_node(node, &ids)?;
+        }
+        // Of several groups, the last one has load.
+        let mut commit = self.loaded_group().committed();
+        let mut still_ms = 0;
+        let mut moving_ms = 0;
+        for _ in 0..OUTAGE_MS / CHECK_INTERVAL_MS {
+            self.load_for(CHECK_INTERVAL_MS)?;
+            let group = self.loaded_group();
+            let has_moved = std::mem::replace(&mut commit, group.committed()) != group.committed();
+            still_ms = if has_moved { 0 } else { still_ms + CHECK_INTERVAL_MS };
+            moving_ms = if has_moved { moving_ms + CHECK_INTERVAL_MS } else { 0 };
+            let is_diagnosed = commits::stalled_ms(&Vec::from_iter(&statuses(group))).is_some();
+            if still_ms >= DETECTION_MS && !is_diagnosed {
+                return Err(wrong("nothing commits, and no problem says so", group));
+            }
+            if moving_ms > CHECK_INTERVAL_MS && is_diagnosed {
+                return Err(wrong("a group that commits counts as stalled", group));
+            }
+        }
+        if still_ms >= DETECTION_MS {
+            *self.outcome.counts.faults.entry("diagnosed-outage").or_default() += 1;
+        }
+
+        for node in broken {
+            for group in &mut self.nodes.groups {
+                group.release_disk(node);
+                group.heal();
+            }
+            self.start(node)?;
+        }
+        self.until_all_are_back(LIGHT_JOB_BYTES)?;
+        self.load_for(2 * CHECK_INTERVAL_MS)?;
+        let is_calm = |status: &GroupStatus| status.commit_stalled_ms == 0 && status.stalled_nodes.is_empty();
+        match self.nodes.groups.iter().find(|group| !statuses(group).iter().all(is_calm)) {
+            Some(group) => Err(wrong("a stall remains after the recovery", group)),
+            None => Ok(()),
+        }
+    }
+
+    fn break_node(&mut self, node: NodeId, ids: &[NodeId]) -> Result<(), Violation> {
+        // One node must be left to answer.
+        if self.rng.random_ratio(1, 4) && self.down.len() + 1 < ids.len() {
+            return self.crash(node);
+        }
+        if self.rng.random_ratio(1, 3) {
+            self.say(&format!("hang the disk of {node}"));
+            self.nodes.groups.iter_mut().for_each(|group| group.hang_disk(node));
+            return Ok(());
+        }
+        let traffic = if self.rng.random() { Traffic::All } else { Traffic::Entries };
+        let is_deaf: bool = self.rng.random();
+        self.say(&format!("lose {traffic:?} {} {node}", if is_deaf { "to" } else { "from" }));
+        for group in &mut self.nodes.groups {
+            for &peer in ids.iter().filter(|peer| **peer != node) {
+                if is_deaf { group.cut_one_way(peer, node, traffic) } else { group.cut_one_way(node, peer, traffic) }
+            }
+        }
+        Ok(())
+    }
+
+    fn loaded_group(&self) -> &Cluster {
+        self.nodes.groups.last().expect("there are groups")
+    }
+}
+
+fn statuses(group: &Cluster) -> Vec<GroupStatus> {
+    group.ids().into_iter().filter_map(|node| group.replica(node)).map(group_status).collect()
+}
+
+fn wrong(what: &str, group: &Cluster) -> Violation {
+    Violation::NotServed(format!("wrong diagnosis: {what}; {}", group.describe()))
+}

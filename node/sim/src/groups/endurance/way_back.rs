@@ -1,0 +1,276 @@
+//! After the lasting faults, every node must find its way back under load: from these faults, and from one further setback.
+//!
+//! Invariants:
+//! - each node becomes a current voter, also if another one fails meanwhile, and the cluster then serves without any other node;
+//! - its disk holds little more than its state;
+//! - a disk that is too small ends no process.
+
+use raftdeck_raft::{Index, NodeId};
+use raftdeck_replica::storage::Files as _;
+use rand::{RngExt as _, seq::IteratorRandom as _};
+
+use super::{DISK_BYTES, FREE_BYTES_MIN, Run, client::Client};
+use crate::{
+    cluster::{Cluster, network::NetworkConditions},
+    disk::{corruption, vfs::Drive},
+    violation::Violation,
+};
+
+/// The time for the way back.
+const RETURN_MS_MAX: u64 = 90_000;
+
+/// The load on the way back: one job in so long, of this size unless the setback says otherwise.
+const LOAD_EVERY_MS: u64 = 200;
+pub(super) const LIGHT_JOB_BYTES: usize = 100;
+
+/// What a replica needs beside its state database: the log, and two write-ahead logs.
+const LOG_BYTES: usize = 5 << 20;
+
+impl Run<'_> {
+    pub(super) fn find_way_back(&mut self) -> Result<(), Violation> {
+        self.is_on_way_back = true;
+        let broken = Vec::from_iter(std::mem::take(&mut self.broken));
+        for (node, fault) in &broken {
+            self.nodes.groups.iter_mut().for_each(|group| fault.end(group, *node));
+            self.set_disk(*node, DISK_BYTES * self.nodes.groups.len());
+            self.start(*node)?;
+        }
+        let returning = broken[0].0;
+        if self.rng.random() {
+            let other = self.other_than(returning);
+            let before_ms = self.rng.random_range(0..1_000);
+            self.load_for(before_ms)?;
+            self.crash(other)?;
+            self.load_for(1_000)?;
+            self.start(other)?;
+        }
+        self.until_all_are_back(LIGHT_JOB_BYTES)?;
+        self.serve_without_majority_beside(returning)?;
+
+        let node = self.nodes.first().ids().into_iter().choose(&mut self.rng).expect("there are nodes");
+        let (name, setback): (_, fn(&mut Self, NodeId) -> _) = match self.rng.random_range(0..6) {
+            0 => ("half-full-disk", Self::half_full_disk),
+            1 => ("outgrown-disk", Self::outgrown_disk),
+            2 => ("long-transfer", Self::long_transfer),
+            3 => ("room-for-one-snapshot", Self::room_for_one_snapshot),
+            4 => ("corrupt-leader", Self::corrupt_leader),
+            _ => ("corrupt-old-entries", Self::corrupt_old_entries),
+        };
+        *self.outcome.counts.faults.entry(name).or_default() += 1;
+        self.say(&format!("{name} {node}"));
+        setback(self, node)?;
+        self.until_all_are_back(LIGHT_JOB_BYTES)?;
+        self.check_disk_use()
+    }
+
+    /// The disk has the advised size, so a snapshot does not fit beside the state. The node is needed at once.
+    fn half_full_disk(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.fall_behind(node, 700)?;
+        self.leave_free(node, FREE_BYTES_MIN as usize + self.state_bytes(node) / 2);
+        self.start(node)?;
+        self.serve_without_majority_beside(node)
+    }
+
+    /// The remedy is a purge.
+    fn outgrown_disk(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.submit(200)?;
+        self.leave_free(node, FREE_BYTES_MIN as usize);
+        self.submit(700)?;
+        self.load_for(3_000)?;
+        self.until("the cancels", Client::cancel)?;
+        self.until("the purge", Client::purge_again)
+    }
+
+    /// The load takes a quarter of the link, and much more arrives during the transfer than the log keeps.
+    fn long_transfer(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.fall_behind(node, 250)?;
+        let slow = NetworkConditions { delay_us: 50_000..=50_000, ..NetworkConditions::calm() };
+        for group in &mut self.nodes.groups {
+            for peer in group.ids() {
+                group.set_link(node, peer, Some(slow.clone()));
+                group.set_link(peer, node, Some(slow.clone()));
+            }
+        }
+        self.start(node)?;
+        self.until_all_are_back(10_000)
+    }
+
+    /// One after the other, the snapshots of all groups fit beside their states.
+    fn room_for_one_snapshot(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.fall_behind(node, 500)?;
+        self.leave_free(node, FREE_BYTES_MIN as usize / 2 + self.state_bytes(node) + (3 << 19));
+        self.start(node)?;
+        self.load_until(LIGHT_JOB_BYTES, |groups, commits| {
+            let drives = groups.iter().filter_map(|group| group.drive(node));
+            let incoming = drives.filter(|drive| drive.size("incoming.db").is_ok_and(|size| size.is_some()));
+            let mut replicas = groups.iter().filter_map(|group| group.replica(node));
+            if incoming.count() > 1 || replicas.any(|replica| replica.raft().lacks_state()) {
+                return Err(Violation::NotServed(format!("the snapshots of {node} have taken each other's room")));
+            }
+            Ok(are_all_back(groups, commits))
+        })
+    }
+
+    /// The placement table still wants that node to lead.
+    fn corrupt_leader(&mut self, _: NodeId) -> Result<(), Violation> {
+        self.submit(30)?;
+        self.until("the cancels", Client::cancel)?;
+        self.submit(200)?;
+        self.load_for(8_000)?;
+        let group = self.nodes.groups.last_mut().expect("there are groups");
+        let Some(node) = group.leader() else { return Ok(()) };
+        let drive = group.drive(node).expect("the node exists");
+        let broken = group.read_state(node, |conn, _| corruption::break_finished_jobs_in_use(drive, conn));
+        assert_eq!(broken, Some(Ok(())), "the disk of the leader works");
+        let until_ms = self.nodes.now_ms() + 25_000;
+        let mut has_handed_over = false;
+        self.load_until(LIGHT_JOB_BYTES, |groups, _| {
+            let group = groups.last().expect("there are groups");
+            let is_corrupt = group.scheduler(node).is_some_and(|own| own.health().is_corrupt);
+            let leads = group.leader() == Some(node);
+            if is_corrupt && leads && has_handed_over {
+                return Err(Violation::NotServed(format!("the corrupt {node} has got its group back")));
+            }
+            has_handed_over |= is_corrupt && !leads;
+            Ok(!is_corrupt && (has_handed_over || group.now_us() / 1000 >= until_ms))
+        })
+    }
+
+    /// All nodes crash, each with a corrupt entry that its state database has long had.
+    fn corrupt_old_entries(&mut self, _: NodeId) -> Result<(), Violation> {
+        self.load_for(3_000)?;
+        self.submit(1)?;
+        let ids = self.nodes.first().ids();
+        for &node in &ids {
+            self.nodes.groups.iter_mut().for_each(|group| group.crash_with_corrupt_old_entry(node));
+        }
+        self.down.extend(&ids);
+        self.step()?;
+        ids.into_iter().try_for_each(|node| self.start(node))?;
+        self.submit(5)
+    }
+
+    /// Gives all nodes a backlog, and lets one miss more than the log keeps.
+    fn fall_behind(&mut self, node: NodeId, backlog: usize) -> Result<(), Violation> {
+        self.submit(backlog)?;
+        self.load_for(1_500)?;
+        self.crash(node)?;
+        self.load_for(3_000)?;
+        self.submit(20)
+    }
+
+    /// Stops so many other nodes that this one is needed for a majority.
+    fn serve_without_majority_beside(&mut self, node: NodeId) -> Result<(), Violation> {
+        let ids = self.nodes.first().ids();
+        let others = ids.iter().copied().filter(|other| *other != node).sample(&mut self.rng, ids.len() / 2);
+        others.iter().try_for_each(|other| self.crash(*other))?;
+        self.submit(3)?;
+        others.into_iter().try_for_each(|other| self.start(other))?;
+        self.until_all_are_back(LIGHT_JOB_BYTES)
+    }
+
+    fn other_than(&mut self, node: NodeId) -> NodeId {
+        self.nodes
+            .first()
+            .ids()
+            .into_iter()
+            .filter(|other| *other != node)
+            .choose(&mut self.rng)
+            .expect("there are several nodes")
+    }
+
+    pub(super) fn crash(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.say(&format!("crash {node}"));
+        self.down.insert(node);
+        self.nodes.groups[0].crash(node);
+        self.step()
+    }
+
+    pub(super) fn start(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.say(&format!("start {node}"));
+        self.down.remove(&node);
+        self.nodes.groups[0].start(node)
+    }
+
+    /// Adds so many jobs to the backlog of each group.
+    fn submit(&mut self, count: usize) -> Result<(), Violation> {
+        self.clients.iter_mut().flatten().for_each(Client::begin_backlog);
+        self.until("the submits", |client, group| client.submit(group, count))
+    }
+
+    pub(super) fn load_for(&mut self, ms: u64) -> Result<(), Violation> {
+        let until_ms = self.nodes.now_ms() + ms;
+        self.load_until(LIGHT_JOB_BYTES, |groups, _| Ok(groups[0].now_us() / 1000 >= until_ms))
+    }
+
+    pub(super) fn until_all_are_back(&mut self, job_bytes: usize) -> Result<(), Violation> {
+        self.load_until(job_bytes, |groups, commits| Ok(are_all_back(groups, commits)))
+    }
+
+    /// `is_done` also gets what each group had committed a moment ago.
+    fn load_until(
+        &mut self,
+        job_bytes: usize,
+        mut is_done: impl FnMut(&[Cluster], &[Index]) -> Result<bool, Violation>,
+    ) -> Result<(), Violation> {
+        let until_ms = self.nodes.now_ms() + RETURN_MS_MAX;
+        while self.nodes.now_ms() < until_ms {
+            let commits = Vec::from_iter(self.nodes.groups.iter().map(Cluster::committed));
+            for (client, group) in self.clients.iter_mut().zip(&mut self.nodes.groups) {
+                client.as_mut().map_or(Ok(()), |client| client.add_to_backlog(group, job_bytes))?;
+            }
+            let next_ms = self.nodes.now_ms() + LOAD_EVERY_MS;
+            while self.nodes.now_ms() < next_ms {
+                self.step()?;
+                if is_done(&self.nodes.groups, &commits)? {
+                    return Ok(());
+                }
+            }
+        }
+        let groups = Vec::from_iter(self.nodes.groups.iter().map(Cluster::describe)).join("\n");
+        Err(Violation::NotServed(format!("a node has not found its way back in {RETURN_MS_MAX} ms; {groups}")))
+    }
+
+    /// The size of a node's largest state database.
+    fn state_bytes(&self, node: NodeId) -> usize {
+        self.nodes.drives(node).map(state_bytes).max().unwrap_or(0)
+    }
+
+    fn leave_free(&mut self, node: NodeId, free_bytes: usize) {
+        self.set_disk(node, self.nodes.drives(node).map(Drive::used_bytes).sum::<usize>() + free_bytes);
+    }
+
+    fn set_disk(&mut self, node: NodeId, bytes: usize) {
+        self.disks.insert(node, bytes);
+        self.nodes.share_disk(node, bytes);
+    }
+
+    fn check_disk_use(&self) -> Result<(), Violation> {
+        for node in self.nodes.first().ids() {
+            for drive in self.nodes.drives(node) {
+                // What is set aside waits for the operator.
+                let files = drive.save().into_iter().filter(|(name, _)| !name.contains(".damaged"));
+                let (found, limit) =
+                    (files.map(|(_, bytes)| bytes.len()).sum(), state_bytes(drive) * 3 / 2 + LOG_BYTES);
+                if found > limit {
+                    return Err(Violation::Unbounded { node, what: "bytes on its disk", found, limit });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn state_bytes(drive: &Drive) -> usize {
+    drive.save().get(raftdeck_replica::storage::STATE).map_or(0, Vec::len)
+}
+
+fn are_all_back(groups: &[Cluster], commits: &[Index]) -> bool {
+    let is_back = |group: &Cluster, node: NodeId, commit: Index| {
+        group.scheduler(node).is_some_and(|scheduler| {
+            let raft = scheduler.replica().raft();
+            raft.in_touch() && raft.may_lead(node) && scheduler.replica().machine().applied() >= commit.0
+        })
+    };
+    groups.iter().zip(commits).all(|(group, commit)| group.ids().into_iter().all(|node| is_back(group, node, *commit)))
+}

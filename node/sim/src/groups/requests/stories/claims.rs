@@ -1,0 +1,58 @@
+//! A worker claims from queues in several groups.
+
+use futures_util::future::join;
+use raftdeck_jobs::{Op, SessionId};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::wire::{ClaimRequest, SessionCall};
+
+use crate::{
+    groups::requests::client::{Client, check, claim_of},
+    violation::Violation,
+};
+
+const USER: &str = "worker";
+
+/// Longer than the time for one request, and shorter than a claim waits for an election.
+const SILENCE_MS: u64 = 1_400;
+
+pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+    let queues = client.queues("claimed");
+    client.add_user(USER, &[], None).await;
+    let claim = ClaimRequest { wait_ms: 5_000, ..claim_of(&queues) };
+
+    let submit_later = async {
+        client.runtime.sleep(300).await;
+        client.submit(&queues[client.draw(queues.len()).await], &[]).await
+    };
+    let (got, job) = join(client.claim(client.any_node().await, USER, claim.clone()), submit_later).await;
+    check(got.as_ref().is_ok_and(|got| *got == [job]), "a claim waits in all its groups", got)?;
+
+    let session = SessionId::shared(SessionId(0).owner(), 1);
+    for queue in &queues {
+        client.commit(client.group_of(queue), Op::JoinSession(session)).await;
+    }
+    for seq in 1..=2 {
+        client.submit_to_each(&queues).await;
+        let claim = ClaimRequest { session: Some(SessionCall { id: session.0, seq }), ..claim.clone() };
+        let first = client.claim(client.any_node().await, USER, claim.clone()).await;
+        let Ok([job]) = first.as_deref() else { return check(false, "a claim gets an available job", first) };
+        if seq == 2 {
+            silence(client, GroupId(job.group())).await;
+        }
+        let again = client.claim(client.any_node().await, USER, claim).await;
+        let is_same = again.as_ref().is_ok_and(|again| *again == [*job]);
+        check(is_same, "a claim that is sent again gets the same job", (job, again))?;
+    }
+
+    client.submit_to_each(&queues).await;
+    silence(client, client.group_of(&queues[0])).await;
+    let got = client.claim(client.any_node().await, USER, claim_of(&queues)).await;
+    check(got.as_ref().is_ok_and(|got| got.len() == 1), "a silent group keeps no claim from the others", got)?;
+    client.runtime.with(|world| world.silence = None).await;
+    client.reached("claim-over-groups").await;
+    Ok(())
+}
+
+async fn silence(client: &Client, group: GroupId) {
+    client.runtime.with(move |world| world.silence = Some((group, world.nodes.now_ms() + SILENCE_MS))).await;
+}

@@ -1,0 +1,21 @@
+//! Each story has its own users and queues. It prepares them without faults, so that it knows exactly which jobs exist.
+
+mod bulk;
+mod claims;
+mod pipeline;
+mod retention;
+mod rights;
+mod schedule_names;
+
+use super::client::{Client, REST_MS};
+use crate::violation::Violation;
+
+pub(super) async fn tell_all(client: Client) -> Result<(), Violation> {
+    client.runtime.sleep(REST_MS).await;
+    claims::tell(&client).await?;
+    schedule_names::tell(&client).await?;
+    rights::tell(&client).await?;
+    bulk::tell(&client).await?;
+    pipeline::tell(&client).await?;
+    retention::tell(&client).await
+}

@@ -1,0 +1,167 @@
+//! The nodes under the requests, with their cluster files and their faults.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_replica::{config::ConfigSources, group::Ticket};
+use raftdeck_shared::cluster::{ClusterFile, JobSettings, RetentionScope};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use crate::{cluster::Cluster, groups::nodes::Nodes, violation::Violation};
+
+pub(super) struct World {
+    pub(super) nodes: Nodes,
+    pub(super) rng: StdRng,
+    /// Whether each read that has ended was confirmed.
+    pub(super) reads: BTreeMap<(GroupId, Ticket), bool>,
+    /// No request of another node reaches this group before this time.
+    pub(super) silence: Option<(GroupId, u64)>,
+    /// Nodes crash, pause and are cut off, and requests and replies are late or lost.
+    pub(super) has_faults: bool,
+    /// The first law that a task has seen broken.
+    pub(super) violation: Option<Violation>,
+    pub(super) reached: Vec<&'static str>,
+    /// The node with a fault, and until when.
+    faulty: Option<(NodeId, u64)>,
+    unreachable: Option<NodeId>,
+    files: BTreeMap<NodeId, Arc<ClusterFile>>,
+    /// What the configuration of each node was last made from.
+    configured: Vec<Basis>,
+}
+
+#[derive(PartialEq)]
+struct Basis {
+    starts: Vec<u64>,
+    agreed_version: Option<u64>,
+    is_reachable: bool,
+}
+
+impl World {
+    pub(super) fn new(nodes: Nodes, rng: StdRng) -> World {
+        World {
+            files: nodes.first().ids().into_iter().map(|node| (node, Arc::default())).collect(),
+            nodes,
+            rng,
+            reads: BTreeMap::new(),
+            silence: None,
+            has_faults: false,
+            violation: None,
+            reached: Vec::new(),
+            faulty: None,
+            unreachable: None,
+            configured: Vec::new(),
+        }
+    }
+
+    pub(super) fn group(&mut self, group: GroupId) -> &mut Cluster {
+        &mut self.nodes.groups[group.position()]
+    }
+
+    pub(super) fn any_node(&mut self) -> NodeId {
+        self.nodes.first().ids().into_iter().choose(&mut self.rng).expect("there are nodes")
+    }
+
+    /// Keeps a violation, which ends the run after this step.
+    pub(super) fn checked<T>(&mut self, outcome: Result<T, Violation>) -> Option<T> {
+        outcome.map_err(|violation| _ = self.violation.get_or_insert(violation)).ok()
+    }
+
+    /// A node that takes itself for the leader of a group, and that `from` can call.
+    pub(super) fn leader_for(&mut self, from: NodeId, group: GroupId) -> Option<NodeId> {
+        if self.silence.is_some_and(|(silent, until_ms)| silent == group && self.nodes.now_ms() < until_ms) {
+            return None;
+        }
+        let mut leaders = self.group(group).leaders();
+        leaders.retain(|leader| *leader == from || (self.is_reachable(from) && self.is_reachable(*leader)));
+        leaders.into_iter().choose(&mut self.rng)
+    }
+
+    fn is_reachable(&self, node: NodeId) -> bool {
+        self.nodes.first().is_up(node) && self.unreachable != Some(node)
+    }
+
+    /// How long a request or a reply travels; `None` if it is lost.
+    pub(super) fn travel_ms(&mut self) -> Option<u64> {
+        match self.rng.random_range(0..30) {
+            0 if self.has_faults => None,
+            1..8 if self.has_faults => Some(self.rng.random_range(0..400)),
+            _ => Some(0),
+        }
+    }
+
+    /// Keeps the log of these groups from a node. Its requests still arrive.
+    pub(super) fn leave_behind(&mut self, node: NodeId, groups: impl IntoIterator<Item = GroupId>) {
+        for group in groups {
+            let group = self.group(group);
+            group.ids().into_iter().filter(|peer| *peer != node).for_each(|peer| group.cut(node, peer));
+        }
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.unreachable = None;
+        self.nodes.groups.iter_mut().for_each(Cluster::heal);
+    }
+
+    /// Begins or ends a fault. One node has one at a time.
+    pub(super) fn step_faults(&mut self) -> Result<(), Violation> {
+        let now_ms = self.nodes.now_ms();
+        if let Some((node, _)) = self.faulty.take_if(|(_, until_ms)| now_ms >= *until_ms || !self.has_faults) {
+            self.heal();
+            self.nodes.groups.iter_mut().try_for_each(|group| group.resume(node))?;
+            return self.nodes.groups[0].start(node);
+        }
+        if self.has_faults && self.faulty.is_none() && self.rng.random_bool(0.04) {
+            let node = self.any_node();
+            self.faulty = Some((node, now_ms + self.rng.random_range(100..2_000)));
+            match self.rng.random_range(0..3) {
+                0 => self.nodes.groups[0].crash(node),
+                1 => self.nodes.groups.iter_mut().for_each(|group| group.pause(node)),
+                _ => {
+                    self.unreachable = Some(node);
+                    self.leave_behind(node, GroupId::all(self.nodes.groups.len()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn edit_files(&mut self, nodes: impl IntoIterator<Item = NodeId>, jobs: &JobSettings) {
+        let file = Arc::new(ClusterFile { jobs: jobs.clone(), ..ClusterFile::default() });
+        self.files.extend(nodes.into_iter().map(|node| (node, Arc::clone(&file))));
+        self.configured.clear();
+    }
+
+    /// Tells each replica of its node's file, of the settings in its log, and of the reports of its peers.
+    pub(super) fn follow_configs(&mut self) {
+        let placement = |node| Some(&self.nodes.first().replica(node)?.machine().service().placement);
+        let basis = Vec::from_iter(self.files.keys().map(|&node| Basis {
+            starts: self.nodes.groups.iter().map(|group| group.starts(node)).collect(),
+            agreed_version: placement(node).map(|placement| placement.agreed().version),
+            is_reachable: self.is_reachable(node),
+        }));
+        if basis == self.configured {
+            return;
+        }
+        let mut configs = BTreeMap::new();
+        for (&node, file) in &self.files {
+            let Some(placement) = placement(node) else { continue };
+            let mut config = ConfigSources::new(Arc::clone(file), RetentionScope::Group);
+            config.set_stored(placement);
+            configs.insert(node, config);
+        }
+        let reachable = BTreeSet::from_iter(configs.keys().copied().filter(|node| self.is_reachable(*node)));
+        let reports = Vec::from_iter(reachable.iter().map(|node| (*node, configs[node].report())));
+        for (node, mut config) in configs {
+            if reachable.contains(&node) {
+                for (peer, report) in reports.iter().filter(|(peer, _)| *peer != node) {
+                    config.heard(*peer, Some(report.clone()));
+                }
+            }
+            self.nodes.groups.iter_mut().for_each(|group| group.set_config(node, config.clone()));
+        }
+        self.configured = basis;
+    }
+}

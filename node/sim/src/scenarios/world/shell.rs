@@ -1,0 +1,226 @@
+//! The fault commands of the command line, and its `submit`, on a simulated cluster.
+
+use raftdeck_raft::NodeId;
+use raftdeck_scenario::{
+    messages::Traffic,
+    shell::ShellLine,
+    statement::{ClockSetting, NodeAction, Request},
+    words,
+    world::Stop,
+};
+use raftdeck_shared::faults::TTL_MAX;
+
+use super::{Simulated, unexpected};
+use crate::{cluster::Cluster, violation::Violation};
+
+/// As on the command line.
+const LASTS_DEFAULT_US: u64 = 60_000_000;
+
+/// How long a line waits for the leader that it needs.
+const LEADER_WAIT_US: u64 = 30_000_000;
+
+/// The options that the simulator has, without a value and with one. Its jobs never run, so their queue does not matter.
+const FLAGS: [&str; 7] = ["--hard", "--one-way", "--low", "--full", "--fail-fsync", "--yes", "--json"];
+const OPTIONS: [&str; 9] =
+    ["--for", "--stall", "--offset", "--delay", "--jitter", "--loss", "--duplicate", "--node", "--queue"];
+
+/// A fault that ends by itself, or by `heal`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timed {
+    Cut { from: NodeId, to: NodeId },
+    Link { from: NodeId, to: NodeId },
+    Freeze(NodeId),
+    Stall(NodeId),
+    LowDisk(NodeId),
+    Clock(NodeId),
+}
+
+impl Timed {
+    fn concerns(self, node: NodeId) -> bool {
+        match self {
+            Timed::Cut { from, to } | Timed::Link { from, to } => node == from || node == to,
+            Timed::Freeze(at) | Timed::Stall(at) | Timed::LowDisk(at) | Timed::Clock(at) => node == at,
+        }
+    }
+}
+
+impl Simulated {
+    pub(super) fn shell(&mut self, line: &ShellLine) -> Result<(), Stop> {
+        let arguments = arguments(line)?;
+        if line.is_submit() {
+            return self.submit(line);
+        }
+        let sides = arguments.split('/').map(|side| self.named(side)).collect::<Result<Vec<_>, _>>()?;
+        let nodes = sides.concat();
+        let has = |flag: &str| line.words().contains(&flag);
+        let mut begun = Vec::new();
+        match (line.verb(), &nodes[..]) {
+            ("kill", [_, ..]) => nodes.iter().try_for_each(|node| self.kill(*node))?,
+            ("timeout", [_, ..]) => nodes.iter().try_for_each(|node| self.do_to(NodeAction::Timeout, *node))?,
+            ("restart", &[node]) => {
+                self.kill(node)?;
+                self.cluster.start(node)?;
+            }
+            ("heal", []) => self.heal()?,
+            ("heal", _) => {
+                self.end_faults(|fault, _| nodes.iter().any(|node| fault.concerns(*node)))?;
+                for (from, to) in links(&[nodes, self.cluster.ids()], false) {
+                    self.cluster.heal_one_way(from, to);
+                }
+            }
+            ("cut", [_, ..]) => {
+                let others = self.cluster.ids().into_iter().filter(|id| !nodes.contains(id)).collect();
+                let sides = if sides.len() == 1 { vec![nodes, others] } else { sides };
+                for (from, to) in links(&sides, has("--one-way")) {
+                    self.cluster.cut_one_way(from, to, Traffic::All);
+                    begun.push(Timed::Cut { from, to });
+                }
+            }
+            ("link", &[one, other]) => {
+                let mut conditions = self.cluster.conditions().clone();
+                let least_us = conditions.delay_us.start() + duration_us(line, "--delay")?.unwrap_or(0);
+                conditions.delay_us = least_us..=least_us + duration_us(line, "--jitter")?.unwrap_or(0);
+                conditions.loss = fraction(line, "--loss")?;
+                conditions.duplicate = fraction(line, "--duplicate")?;
+                for (from, to) in links(&[vec![one], vec![other]], has("--one-way")) {
+                    self.cluster.set_link(from, to, Some(conditions.clone()));
+                    begun.push(Timed::Link { from, to });
+                }
+            }
+            ("freeze", &[node]) => {
+                self.cluster.pause(node);
+                begun.push(Timed::Freeze(node));
+            }
+            ("disk", &[node]) if has("--full") || has("--fail-fsync") => self.do_to(NodeAction::Fail, node)?,
+            ("disk", &[node]) if has("--low") => {
+                self.cluster.set_low_disk(node, true);
+                begun.push(Timed::LowDisk(node));
+            }
+            ("disk", &[node]) if let Some(write_us) = duration_us(line, "--stall")? => {
+                self.cluster.slow_disk(node, write_us);
+                begun.push(Timed::Stall(node));
+            }
+            ("clock", &[node]) if let Some(offset_us) = duration_us(line, "--offset")? => {
+                let ms = (offset_us / 1000).cast_signed();
+                let is_behind = line.value("--offset").is_some_and(|offset| offset.starts_with('-'));
+                self.set_clock(node, ClockSetting::Ahead(if is_behind { -ms } else { ms }));
+                begun.push(Timed::Clock(node));
+            }
+            (verb, _) => return unexpected(format!("these are not the arguments of `raftdeck {verb}`")),
+        }
+        let until_us = self.cluster.now_us() + duration_us(line, "--for")?.unwrap_or(LASTS_DEFAULT_US);
+        self.timed.extend(begun.into_iter().map(|fault| (fault, until_us)));
+        Ok(())
+    }
+
+    /// Without `--node`, the job goes to a leader that has a majority, and the line waits for the answer.
+    fn submit(&mut self, line: &ShellLine) -> Result<(), Stop> {
+        if let Some(name) = line.value("--node") {
+            let node = self.node(name)?;
+            return self.ask(node, &Request::Submit(1));
+        }
+        let leader = self.wait_for(|cluster| cluster.leader().filter(|leader| cluster.reaches_majority(*leader)))?;
+        let any = self.cluster.ids().into_iter().find(|id| self.cluster.is_up(*id));
+        let node = leader.or(any).map_or_else(|| unexpected("no node runs"), Ok)?;
+        let ticket = self.cluster.request(node, super::submit(bytes::Bytes::new()))?;
+        self.wait_for(|cluster| cluster.has_answered(ticket).then_some(()))?;
+        Ok(())
+    }
+
+    /// Lets time pass until something is found, at most for [`LEADER_WAIT_US`].
+    fn wait_for<T>(&mut self, find: impl Fn(&Cluster) -> Option<T>) -> Result<Option<T>, Violation> {
+        let until_us = self.cluster.now_us() + LEADER_WAIT_US;
+        while find(&self.cluster).is_none() && !self.advance(until_us)? {}
+        Ok(find(&self.cluster))
+    }
+
+    fn kill(&mut self, node: NodeId) -> Result<(), Violation> {
+        if self.cluster.is_up(node) {
+            self.cluster.crash(node);
+            self.cluster.reset(node);
+        }
+        // The faults of a real node end with its process. A cut stays at its other end.
+        self.end_faults(|fault, _| fault.concerns(node) && !matches!(fault, Timed::Cut { .. } | Timed::Link { .. }))
+    }
+
+    fn named(&mut self, names: &str) -> Result<Vec<NodeId>, Stop> {
+        names.split([',', ' ']).filter(|name| !name.is_empty()).map(|name| self.node(name)).collect()
+    }
+
+    fn node(&mut self, name: &str) -> Result<NodeId, Stop> {
+        if name == "leader" {
+            return self.wait_for(Cluster::leader)?.map_or_else(|| unexpected("there is no leader"), Ok);
+        }
+        let node = words::node(name).map_err(Stop::Unexpected)?;
+        if self.cluster.ids().contains(&node) { Ok(node) } else { unexpected(format!("there is no {node}")) }
+    }
+
+    pub(super) fn heal(&mut self) -> Result<(), Violation> {
+        self.cluster.heal();
+        self.end_faults(|_, _| true)
+    }
+
+    /// Ends the timed faults that are meant, given each with the time of its end.
+    pub(super) fn end_faults(&mut self, is_meant: impl Fn(Timed, u64) -> bool) -> Result<(), Violation> {
+        let meant = Vec::from_iter(self.timed.extract_if(.., |fault, until_us| is_meant(*fault, *until_us)));
+        for (fault, _) in meant {
+            match fault {
+                Timed::Cut { from, to } => self.cluster.heal_one_way(from, to),
+                Timed::Link { from, to } => self.cluster.set_link(from, to, None),
+                Timed::Freeze(node) => self.cluster.resume(node)?,
+                Timed::Stall(node) => self.cluster.release_disk(node),
+                Timed::LowDisk(node) => self.cluster.set_low_disk(node, false),
+                Timed::Clock(node) => self.set_clock(node, ClockSetting::Ahead(0)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the words that are no options, with spaces between them.
+fn arguments(line: &ShellLine) -> Result<String, Stop> {
+    let mut arguments = Vec::new();
+    let mut words = line.words().into_iter().skip(1);
+    while let Some(word) = words.next() {
+        let option = word.split('=').next().unwrap_or_default();
+        if word == "--" {
+            arguments.extend(words.by_ref());
+        } else if OPTIONS.contains(&word) {
+            words.next();
+        } else if !word.starts_with("--") {
+            arguments.push(word);
+        } else if !FLAGS.contains(&word) && !OPTIONS.contains(&option) {
+            return unexpected(format!("{option} needs real nodes: use `raftdeck scenario`"));
+        }
+    }
+    Ok(arguments.join(" "))
+}
+
+/// The links from each side to each later one and, unless `is_one_way`, back.
+fn links(sides: &[Vec<NodeId>], is_one_way: bool) -> Vec<(NodeId, NodeId)> {
+    let mut links = Vec::new();
+    for (at, side) in sides.iter().enumerate() {
+        for to in sides[at + 1..].concat() {
+            links.extend(side.iter().map(|from| (*from, to)));
+            links.extend(side.iter().filter(|_| !is_one_way).map(|from| (to, *from)));
+        }
+    }
+    links
+}
+
+/// The value of an option, without its sign.
+fn duration_us(line: &ShellLine, option: &str) -> Result<Option<u64>, Stop> {
+    let Some(text) = line.value(option) else { return Ok(None) };
+    match raftdeck_types::duration::parse(text.trim_start_matches(['+', '-'])) {
+        Some(time) if time <= TTL_MAX => Ok(Some(time.as_micros() as u64)),
+        _ => unexpected(format!("{option}: expected a time up to 10m, got {text:?}")),
+    }
+}
+
+fn fraction(line: &ShellLine, option: &str) -> Result<f64, Stop> {
+    let text = line.value(option).unwrap_or("0%");
+    match text.strip_suffix('%').and_then(|number| number.parse::<f64>().ok()) {
+        Some(percent @ 0.0..=100.0) => Ok(percent / 100.0),
+        _ => unexpected(format!("{option}: expected a percentage such as 10%, got {text:?}")),
+    }
+}

@@ -1,0 +1,93 @@
+//! The caller of a request that one node passes to another. The first says who it is, and the leader looks up what it may do.
+
+use raftdeck_access::{Denial, Forwarded, Grant, Proof};
+use raftdeck_host::{address_book::AddressBook, clock::wall_ms};
+use raftdeck_raft::NodeId;
+use raftdeck_shared::wire::Origin;
+use tonic::Status;
+
+use super::{Caller, denied};
+use crate::access::Principal;
+
+impl Caller {
+    /// Describes this caller to the leader that gets its request from `node`.
+    pub(crate) fn origin(&self, node: NodeId) -> Origin {
+        let address = self.address.map(|address| address.to_string()).unwrap_or_default();
+        let mut origin = Origin { address, node: node.0, users_index: self.users_index, ..Origin::default() };
+        match self.proof {
+            Some(Proof::Token(hash)) => origin.token_hash = hash.to_vec().into(),
+            Some(Proof::Certificate(role)) => origin.certified_role = role.to_string(),
+            None => {}
+        }
+        match &self.principal {
+            Principal::Client { name, grant } => {
+                origin.user = name.to_string();
+                origin.role = grant.main_role().to_string();
+                if grant.roles.len() > 1 {
+                    origin.roles = grant.roles.iter().map(ToString::to_string).collect();
+                }
+                origin.key_prefixes = grant.key_prefixes.iter().cloned().collect();
+                origin.queues = grant.queues.iter().map(ToString::to_string).collect();
+            }
+            Principal::OfEtcd { name, .. } => origin.foreign_name = name.to_string(),
+            Principal::Anybody | Principal::Unknown | Principal::Node(_) => {}
+        }
+        origin
+    }
+
+    /// Returns the caller whose request this node has passed on, with the rights that it has here. That node has charged its quota.
+    pub(crate) fn on_behalf_of(&self, origin: &Origin, book: &AddressBook) -> Result<Caller, Status> {
+        let mut caller = Caller::new(self.principal.clone(), origin.address.parse().ok(), self.checks.clone());
+        if let Some(checks) = &self.checks {
+            caller.users_index = checks.handle.replica_state().borrow().applied;
+            let users = checks.handle.users();
+            if users.is_disabled(&origin.foreign_name) {
+                return caller.logged(Err(denied(&origin.foreign_name, Denial::Disabled)));
+            }
+            if !origin.user.is_empty() {
+                let forwarded = read(origin)?;
+                let reviewed = users.review(&forwarded, caller.users_index, wall_ms());
+                let grant = caller.logged(reviewed.map_err(|denial| denied(&origin.user, denial)))?;
+                caller.is_outdated = grant != forwarded.grant;
+                caller.proof = forwarded.proof;
+                caller.principal = Principal::Client { name: forwarded.user.into(), grant: grant.into() };
+            }
+        }
+        match self.principal {
+            Principal::Node(node) => check_member(node, book)?,
+            _ if origin.node > 0 => check_member(NodeId(origin.node), book)?,
+            _ => {}
+        }
+        Ok(caller)
+    }
+
+    /// For a request that another step or node has prepared by the rights of this caller: checks that it still has these.
+    pub(crate) fn check_current(&self) -> Result<(), Status> {
+        if self.is_outdated {
+            let user = self.principal.name();
+            return Err(Status::permission_denied(format!(
+                "the permissions of user {user} have changed, and the node that was called does not know it yet"
+            )));
+        }
+        self.check_unchanged()
+    }
+}
+
+pub(super) fn check_member(node: NodeId, book: &AddressBook) -> Result<(), Status> {
+    if book.may_be_member(node) {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!("{} is no member of the cluster; ask another node", book.name_of(node))))
+}
+
+fn read(origin: &Origin) -> Result<Forwarded, Status> {
+    let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
+    let grant = Grant {
+        roles: roles.collect::<Result<_, _>>()?,
+        queues: origin.queues.iter().map(Into::into).collect(),
+        key_prefixes: origin.key_prefixes.iter().cloned().collect(),
+    };
+    let token = origin.token_hash[..].try_into().ok().map(Proof::Token);
+    let proof = token.or_else(|| origin.certified_role.parse().ok().map(Proof::Certificate));
+    Ok(Forwarded { user: origin.user.clone(), proof, grant, users_index: origin.users_index })
+}

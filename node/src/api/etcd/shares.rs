@@ -1,0 +1,61 @@
+//! Holds the keys under a user's prefixes to its share of memory. Keys have no owner, so a user without prefixes holds none.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Instant,
+};
+
+use raftdeck_types::size;
+use tonic::Status;
+
+use super::errors::stopped;
+use crate::{access::Principal, handle::Handle};
+
+/// Maximum of the keys that one count looks at, while the replica waits.
+const COUNTED_MAX: usize = 300_000;
+
+/// A count stays valid for so many times as long as it has taken.
+const VALID_TIMES: u32 = 50;
+
+/// The last count of each user.
+#[derive(Debug, Default)]
+pub(super) struct HeldKeys(Mutex<BTreeMap<Arc<str>, Count>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Count {
+    bytes: u64,
+    valid_until: Instant,
+}
+
+impl HeldKeys {
+    pub(super) async fn check_share(&self, handle: &Handle, principal: &Principal) -> Result<(), Status> {
+        let (Some(user), Some(mut spans)) = (principal.user(), principal.key_spans()) else { return Ok(()) };
+        // The keys of a prefix within another one count once.
+        spans.dedup_by(|inner, outer| outer.contains(&inner.key));
+        let last = self.0.lock().expect("no holder panics").get(user).copied();
+        let name = Arc::clone(user);
+        let query = handle.query(move |replica, _| {
+            let state = replica.machine().service();
+            let share = state.jobs.share(&name).memory_bytes?.min(replica.memory_use().limit / 2);
+            if state.keys.least_memory_bytes() < share {
+                return None;
+            }
+            let started = Instant::now();
+            let count = last.filter(|last| started < last.valid_until).unwrap_or_else(|| Count {
+                bytes: state.keys.memory_of(&spans, COUNTED_MAX),
+                valid_until: started + VALID_TIMES * started.elapsed(),
+            });
+            Some((count, share))
+        });
+        let Some((count, share)) = query.await.map_err(|_| stopped())? else { return Ok(()) };
+        self.0.lock().expect("no holder panics").insert(Arc::clone(user), count);
+        if count.bytes < share {
+            return Ok(());
+        }
+        let [held, share] = [count.bytes, share].map(size::format);
+        Err(Status::resource_exhausted(format!(
+            "user {user} may add no keys: those under its prefixes hold {held}, its share is {share}"
+        )))
+    }
+}

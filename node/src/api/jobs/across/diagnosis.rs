@@ -1,0 +1,74 @@
+//! Asks the leader of a group what the diagnosis of this node needs: the problems, so that they outlast that leader, and the workers
+//! that are busy there, so that no other group misses them.
+
+use std::{sync::Arc, time::Duration};
+
+use prost::Message as _;
+use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
+use raftdeck_host::clock::wall_ms;
+use raftdeck_protocol::{Kind, LocalGroup as _};
+use raftdeck_shared::wire::{Problem, forward_request::Method};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use tonic::Status;
+
+use super::{
+    encoding::{self, pack},
+    forward::{Forwarder, LEADER_MAX},
+};
+use crate::{api::jobs::group::Group, status::problems::has_replica};
+
+const INTERVAL: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Request {
+    wants_workers: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reply {
+    /// Each is a [`Problem`], which later releases may extend.
+    problems: Vec<Vec<u8>>,
+    workers: BusyWorkers,
+}
+
+pub(super) async fn answer(group: &Group, request: Request) -> Result<Reply, Status> {
+    group.must_lead()?;
+    let problems = group.context.problems.tracker().of_group(group.id().0).iter().map(Problem::encode_to_vec).collect();
+    let mut workers = BusyWorkers::new();
+    if request.wants_workers {
+        workers = group.read_jobs(|jobs, _| busy_workers(jobs, wall_ms())).await?;
+    }
+    Ok(Reply { problems, workers })
+}
+
+/// Ends with the node.
+pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
+    let context = &group.context;
+    let replica_state = context.handle.replica_state();
+    while replica_state.has_changed().is_ok() {
+        sleep(INTERVAL).await;
+        let wants_workers = context.problems.leaders().wants_workers;
+        let follows = has_replica(context) && replica_state.borrow().in_touch && !group.leads();
+        if !wants_workers && !follows {
+            context.problems.leaders().workers.remove(&group.id());
+            continue;
+        }
+        // Without an answer, also from an older release, what is known stays.
+        let Ok(reply) = ask(&forwarder, &group, Request { wants_workers }).await else { continue };
+        let mut leaders = context.problems.leaders();
+        leaders.workers.insert(group.id(), reply.workers);
+        if follows {
+            let problems = reply.problems.iter().filter_map(|bytes| Problem::decode(&bytes[..]).ok());
+            leaders.problems.insert(group.id(), problems.collect());
+        }
+    }
+}
+
+async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<Reply, Status> {
+    if group.leads() {
+        return answer(group, request).await;
+    }
+    let request = forwarder.request(group.id(), None, Method::Inquiry, &pack(&(Kind::Diagnosis, request)));
+    encoding::reply(forwarder.transmit_packed(Kind::Diagnosis, request, LEADER_MAX).await?)
+}

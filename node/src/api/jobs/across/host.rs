@@ -1,0 +1,171 @@
+//! The server as the host of the algorithms in [`raftdeck_protocol`]. It moves bytes and time, and decides nothing.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use raftdeck_access::audit::Outcome;
+use raftdeck_host::clock::wall_ms;
+use raftdeck_jobs::{JobId, Name};
+use raftdeck_protocol::{Host, Kind, LocalGroup as _, Memory, PeerError, PeerRequest, ask, at_leader};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Prospect;
+use raftdeck_shared::{
+    client::Revived,
+    operations::OperationRequest as _,
+    query::Query,
+    wire::{self, call::Request, forward_request::Method},
+};
+use tonic::Status;
+
+use super::{
+    encoding::{self, pack},
+    forward::{Forwarder, not_done_in},
+    older_peers,
+    requests::AddToAudit,
+};
+use crate::{
+    access::Caller,
+    api::{
+        call::{Record, audit::RECORD_MAX, scope},
+        jobs::group::Group,
+    },
+};
+
+/// How long a claim that waits looks for the leader of one group.
+const FIND_LEADER_MAX: Duration = Duration::from_millis(200);
+
+impl Host for Forwarder {
+    type Group = Group;
+    type Caller = Caller;
+
+    fn group_count(&self) -> usize {
+        self.router.count()
+    }
+
+    fn group(&self, group: GroupId) -> Result<&Group, Status> {
+        Ok(self.router.group(group)?)
+    }
+
+    fn memory(&self) -> &Memory {
+        &self.peers.memory
+    }
+
+    fn now(&self) -> Duration {
+        self.router.first().context.started.elapsed()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        wall_ms()
+    }
+
+    fn limit(&self, default: Duration) -> Duration {
+        self.router.first().limit(default)
+    }
+
+    async fn sleep(&self, time: Duration) {
+        tokio::time::sleep(time).await;
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(work);
+    }
+
+    async fn transmit<R: PeerRequest>(
+        &self,
+        group: GroupId,
+        caller: Option<&Caller>,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Reply, PeerError> {
+        let request = self.request(group, caller, Method::Inquiry, &pack(&(R::KIND, request)));
+        Ok(encoding::reply(self.transmit_packed(R::KIND, request, timeout).await?)?)
+    }
+
+    async fn claim(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        claim: &wire::ClaimRequest,
+    ) -> Result<wire::ClaimReply, PeerError> {
+        let outcome = self.send(group, Request::Claim(claim.clone()), caller).await?;
+        Ok(wire::ClaimRequest::reply(outcome).unwrap_or_default())
+    }
+
+    async fn predict(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        call: &Request,
+        timeout: Duration,
+    ) -> Result<Prospect, PeerError> {
+        let here = async { Box::pin(self.leader_here(group)?.predict(call.clone(), caller)).await };
+        let there = |left| async move {
+            let call = wire::Call { number: 0, group: group.0, request: Some(call.clone()) };
+            let request = older_peers::prediction(self, group, caller, &call);
+            Ok(encoding::reply(self.read(&request, left, Duration::ZERO).await?)?)
+        };
+        at_leader(self, group, timeout, here, there).await
+    }
+
+    async fn await_jobs(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        request: wire::AwaitJobsRequest,
+    ) -> Result<bool, PeerError> {
+        let own = self.router.group(group)?;
+        if own.leads() {
+            return Ok(own.until_claimable(request, caller).await?);
+        }
+        let wait = Duration::from_millis(request.claim.as_ref().map_or(0, |claim| claim.wait_ms));
+        let reply =
+            self.read(&self.request(group, Some(caller), Method::AwaitJobs, &request), FIND_LEADER_MAX, wait).await?;
+        Ok(encoding::message::<wire::AwaitJobsReply>(reply)?.available)
+    }
+
+    async fn retry_unindexed(&self, caller: &Caller, parents: &[JobId]) -> Result<Revived, Status> {
+        Box::pin(older_peers::retry_dependents(self, caller, parents)).await
+    }
+
+    async fn audit(&self, group: GroupId, caller: &Caller, asked: wire::OperatorRequest, outcome: Outcome) {
+        let context = &self.router.first().context;
+        let record = Record::new(context, caller, asked);
+        if ask(self, group, None, &AddToAudit(record.note(context), outcome.clone()), 2 * RECORD_MAX).await.is_ok() {
+            record.announce(context, outcome);
+        } else {
+            record.end(context, Some(outcome));
+            context.audit.flush().await;
+        }
+    }
+}
+
+impl Forwarder {
+    /// Each request has its own RPC, because its reply may be large.
+    pub(super) fn transmit_packed(
+        &self,
+        kind: Kind,
+        request: wire::ForwardRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+        Box::pin(async move {
+            let group = GroupId(request.group);
+            let reply = self.client_of(group, None, false).forward_alone(&request, timeout, Duration::ZERO).await;
+            reply.map_err(|error| older_peers::classify(self, group, kind, not_done_in(group, error)))
+        })
+    }
+}
+
+impl raftdeck_protocol::Caller for Caller {
+    fn check_current(&self) -> Result<(), Status> {
+        Caller::check_current(self)
+    }
+
+    fn queues(&self) -> Option<&BTreeSet<Name>> {
+        self.principal.queues()
+    }
+
+    fn confine(&self, query: Query) -> Result<Query, Status> {
+        self.logged(scope::confine_query(query, &self.principal))
+    }
+}

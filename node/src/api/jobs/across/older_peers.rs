@@ -1,0 +1,93 @@
+//! What nodes of earlier releases need during a rolling upgrade.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use raftdeck_jobs::{JobId, Parcel};
+use raftdeck_machine::{Feature, decode};
+use raftdeck_protocol::{Host as _, Kind, PeerError, serve};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    client::{ClientError, Revived},
+    wire::{self, forward_request::Method},
+};
+use tonic::{Code, Status};
+
+use super::{
+    encoding::pack,
+    forward::{Forwarder, not_done},
+    requests::{Receive, misaddressed},
+};
+use crate::{access::Caller, api::call::CHANGE_MAX};
+
+/// All nodes are members of group 1, so its log has a format only once all of them have said that they read it.
+fn is_known_to_all(forwarder: &Forwarder, feature: Feature) -> bool {
+    forwarder.router.first().handle().replica_state().borrow().format.has(feature)
+}
+
+/// Releases 0.3.0 and 0.4.0 call a request invalid if they do not know its kind.
+pub(super) fn classify(forwarder: &Forwarder, group: GroupId, kind: Kind, status: Status) -> PeerError {
+    let feature = if kind >= Kind::AwaitedAs { Feature::CancelCauses } else { Feature::BulkSteps };
+    let may_be_unknown = kind >= Kind::Audit && !is_known_to_all(forwarder, feature);
+    match status.code() {
+        Code::InvalidArgument | Code::Unimplemented if may_be_unknown => PeerError::OlderPeer(older_leader(group)),
+        _ => status.into(),
+    }
+}
+
+pub(crate) fn older_leader(group: GroupId) -> Status {
+    Status::unimplemented(format!("the leader of group {} runs a release without queries; upgrade it first", group.0))
+}
+
+/// An earlier release would ignore `predict`, and execute the call.
+pub(super) fn prediction(
+    forwarder: &Forwarder,
+    group: GroupId,
+    caller: &Caller,
+    call: &wire::Call,
+) -> wire::ForwardRequest {
+    if is_known_to_all(forwarder, Feature::Predictions) {
+        return wire::ForwardRequest { predict: true, ..forwarder.request(group, Some(caller), Method::Call, call) };
+    }
+    forwarder.request(group, Some(caller), Method::Inquiry, &pack(&(Kind::WrappedPrediction, call.encode_to_vec())))
+}
+
+/// Sends a parcel in the form of release 0.2.0, which keeps no results and no events.
+pub(super) async fn deliver(
+    forwarder: &Forwarder,
+    to: GroupId,
+    parcel: &Parcel,
+    refusal: Status,
+    timeout: Duration,
+) -> Result<(), Status> {
+    let (Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _)) = parcel else {
+        return Err(refusal);
+    };
+    let request = wire::DeliverRequest { messages: pack(messages).into() };
+    forwarder.client_of(to, None, false).deliver(request, forwarder.limit(timeout)).await.map_err(not_done)
+}
+
+/// The other end of [`deliver`].
+pub(crate) async fn receive(forwarder: &Forwarder, request: &wire::DeliverRequest) -> Result<(), Status> {
+    let messages = decode(&request.messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let parcel = Parcel::Commands(messages);
+    let to = parcel.to(forwarder.router.count() as u64).ok_or_else(misaddressed)?;
+    serve(forwarder, GroupId(to), None, Receive(parcel)).await
+}
+
+/// Finds the dependents as the client of such a release does.
+pub(super) async fn retry_dependents(
+    forwarder: &Forwarder,
+    caller: &Caller,
+    parents: &[JobId],
+) -> Result<Revived, Status> {
+    let retry = |request| async move {
+        let reply = forwarder.retry(request, caller).await;
+        reply.map_err(|status| ClientError::Refused { code: status.code(), message: status.message().to_owned() })
+    };
+    forwarder
+        .client_for(caller)
+        .retry_dependents_with(parents, forwarder.limit(CHANGE_MAX), retry)
+        .await
+        .map_err(not_done)
+}

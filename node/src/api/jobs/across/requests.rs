@@ -1,0 +1,88 @@
+//! Requests that only add an entry to the log of a group.
+
+use raftdeck_access::audit::{Note, Outcome};
+use raftdeck_jobs::{MESSAGES_MAX, Name, Op, Parcel, Relay, Reply, SessionId};
+use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerRequest};
+use raftdeck_replica::group;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+/// Opens a session of all groups. The reply is false if another session has its id.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct JoinSession(pub(super) SessionId);
+
+impl PeerRequest for JoinSession {
+    const KIND: Kind = Kind::JoinSession;
+
+    type Reply = bool;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        let JoinSession(session) = self;
+        let applied = group.propose_own(Op::JoinSession(SessionId::shared(session.owner(), session.0))).await?;
+        Ok(matches!(applied.reply, Reply::SessionOpened { .. }))
+    }
+}
+
+/// Keeps an event in the outbox, for groups that did not answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct KeepEvent {
+    pub(super) event: Name,
+    pub(super) groups: Vec<u64>,
+}
+
+impl PeerRequest for KeepEvent {
+    const KIND: Kind = Kind::KeepEvent;
+
+    type Reply = ();
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.propose_own(Op::Relay(Relay::Keep { event: self.event, groups: self.groups })).await.map(drop)
+    }
+}
+
+/// Executes a parcel from the outbox of another group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Receive(pub(super) Parcel);
+
+impl PeerRequest for Receive {
+    const KIND: Kind = Kind::Receive;
+
+    type Reply = ();
+
+    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        let Receive(parcel) = self;
+        if parcel.to(host.group_count() as u64) != Some(group.id().0) {
+            return Err(misaddressed());
+        }
+        group.confirm(0).await?;
+        let mut left = Some(parcel);
+        while let Some(parcel) = left {
+            let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
+            arrival.lookups = group.completed(std::mem::take(&mut arrival.lookups)).await?;
+            let op;
+            (op, left) = arrival.op();
+            if let Some(op) = op {
+                group.propose_own(op).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn misaddressed() -> Status {
+    Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group"))
+}
+
+/// Adds the start or the end of a bulk action to the audit log.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct AddToAudit(pub(super) Note, pub(super) Outcome);
+
+impl PeerRequest for AddToAudit {
+    const KIND: Kind = Kind::Audit;
+
+    type Reply = ();
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.commit(group::Op::Record(Box::new((self.0, self.1)))).await.map(drop)
+    }
+}

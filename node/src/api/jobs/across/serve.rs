@@ -1,0 +1,136 @@
+//! Serves what another node has passed on. The leader authenticates the caller again, and treats the request as if the caller had sent it.
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use prost::Message as _;
+use raftdeck_jobs::BulkStep;
+use raftdeck_protocol::{
+    Kind, LocalGroup as _, PeerRequest,
+    bulk::steps::{Begin, RetrySelected, Select},
+    dependents::{AwaitedAs, FindDependents},
+    is_not_done,
+    lookups::{ReadLock, ReadParents},
+    retention::{CountKept, TrimOldest},
+    schedule_names::UseOfName,
+};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    calls,
+    wire::{self, answer::Outcome, forward_request::Method},
+};
+use tonic::Status;
+
+use super::{
+    dependencies::{ReadChildren, ReadTree},
+    depths::ReadDepths,
+    diagnosis,
+    encoding::{self, message, pack},
+    forward::Forwarder,
+    requests::{AddToAudit, JoinSession, KeepEvent, Receive},
+};
+use crate::{
+    access::Caller,
+    api::jobs::{leader::Leader, search::page},
+};
+
+impl Forwarder {
+    pub(crate) async fn serve_forwarded(
+        &self,
+        mut request: wire::ForwardRequest,
+        node: Caller,
+    ) -> Result<Vec<u8>, Status> {
+        let leader = self.leader_here(GroupId(request.group))?;
+        let caller = node.on_behalf_of(&request.origin.take().unwrap_or_default(), &leader.group.context.book)?;
+        caller.while_unchanged(serve(&leader, request, &caller)).await
+    }
+}
+
+async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) -> Result<Vec<u8>, Status> {
+    let group = &leader.group;
+    let method = request.method();
+    let bytes = request.message;
+    // A node reads for itself whatever it needs.
+    if let Some(path) = path_of_read(method)
+        && caller.principal.user().is_some()
+    {
+        caller.check(path)?;
+    }
+    Ok(match method {
+        Method::Call if request.predict => predict(leader, &bytes, caller).await?.encode_to_vec(),
+        Method::Call => {
+            let outcome = match Box::pin(leader.call(request_of(&bytes)?, caller)).await {
+                Err(status) if is_not_done(&status) => return Err(status),
+                outcome => outcome.unwrap_or_else(|status| Outcome::Failure(calls::failure(&status))),
+            };
+            wire::Answer { number: 0, outcome: Some(outcome) }.encode_to_vec()
+        }
+        Method::AwaitJobs => {
+            wire::AwaitJobsReply { available: group.until_claimable(message(bytes)?, caller).await? }.encode_to_vec()
+        }
+        Method::Get => Box::pin(leader.read_job(message(bytes)?, caller)).await?.encode_to_vec(),
+        Method::List => Box::pin(page::list(group, &message(bytes)?, caller)).await?.encode_to_vec(),
+        Method::Limits => group.read_limits(message(bytes)?, caller).await?.encode_to_vec(),
+        Method::Workers => group.read_workers(message(bytes)?).await?.encode_to_vec(),
+        Method::Schedules => group.read_schedules(message(bytes)?).await?.encode_to_vec(),
+        Method::Inquiry => answer_any(leader, &message::<Bytes>(bytes)?, caller).await?.encode_to_vec(),
+        Method::Unspecified => return Err(Status::unimplemented("this node does not know the call")),
+    })
+}
+
+/// The RPC whose roles a read needs. An operation checks its own, and so does [`raftdeck_protocol::serve`].
+fn path_of_read(method: Method) -> Option<&'static str> {
+    match method {
+        Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),
+        Method::Get => Some("/raftdeck.v1.Jobs/Get"),
+        Method::List => Some("/raftdeck.v1.Jobs/List"),
+        Method::Limits => Some("/raftdeck.v1.Jobs/Limits"),
+        Method::Workers => Some("/raftdeck.v1.Jobs/Workers"),
+        Method::Schedules => Some("/raftdeck.v1.Jobs/Schedules"),
+        Method::Call | Method::Inquiry | Method::Unspecified => None,
+    }
+}
+
+fn request_of(call: &[u8]) -> Result<wire::call::Request, Status> {
+    message::<wire::Call>(call)?.request.ok_or_else(|| Status::invalid_argument("the call has no request"))
+}
+
+async fn predict(leader: &Leader, call: &[u8], caller: &Caller) -> Result<Vec<u8>, Status> {
+    Ok(pack(&Box::pin(leader.predict(request_of(call)?, caller)).await?))
+}
+
+async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<Vec<u8>, Status> {
+    let answer = match encoding::kind(packed)? {
+        Kind::WrappedPrediction => return predict(leader, &encoding::request::<Vec<u8>>(packed)?, caller).await,
+        Kind::Diagnosis => return Ok(pack(&diagnosis::answer(&leader.group, encoding::request(packed)?).await?)),
+        Kind::Parents => answer::<ReadParents>,
+        Kind::Lock => answer::<ReadLock>,
+        Kind::ScheduleName => answer::<UseOfName>,
+        Kind::Tree => answer::<ReadTree>,
+        Kind::Children => answer::<ReadChildren>,
+        Kind::Kept => answer::<CountKept>,
+        Kind::Trim => answer::<TrimOldest>,
+        Kind::JoinSession => answer::<JoinSession>,
+        Kind::KeepEvent => answer::<KeepEvent>,
+        Kind::Receive => answer::<Receive>,
+        Kind::Audit => answer::<AddToAudit>,
+        Kind::BulkStart => answer::<Begin>,
+        Kind::Select => answer::<Select>,
+        Kind::BulkStep => answer::<BulkStep>,
+        Kind::RetrySelected => answer::<RetrySelected>,
+        Kind::Depths => answer::<ReadDepths>,
+        Kind::AwaitedAs => answer::<AwaitedAs>,
+        Kind::Dependents => answer::<FindDependents>,
+    };
+    answer(leader, packed, caller).await
+}
+
+fn answer<'a, R: PeerRequest>(
+    leader: &'a Leader,
+    packed: &'a [u8],
+    caller: &'a Caller,
+) -> BoxFuture<'a, Result<Vec<u8>, Status>> {
+    Box::pin(async move {
+        let request: R = encoding::request(packed)?;
+        Ok(pack(&raftdeck_protocol::serve(&leader.forwarder, leader.group.id(), Some(caller), request).await?))
+    })
+}

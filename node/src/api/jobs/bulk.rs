@@ -1,0 +1,118 @@
+//! The service `BulkActions`. It runs the actions of [`raftdeck_protocol::bulk`] for as long as their callers wait.
+
+use std::time::Duration;
+
+use raftdeck_jobs::JobId;
+use raftdeck_protocol::{
+    bulk::{Counts, Run},
+    dependents,
+};
+use raftdeck_shared::wire::{
+    BulkReply, BulkRequest, RetryDependentsRequest, RetryRequest, bulk_actions_server::BulkActions,
+};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{MissedTickBehavior, interval},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::{across::forward::Forwarder, audit::bulk_arguments};
+use crate::access::Caller;
+
+/// The interval of the messages with progress. They also show the caller that this node is alive.
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+
+type Replies = ReceiverStream<Result<BulkReply, Status>>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct BulkService {
+    pub(crate) forwarder: Forwarder,
+    /// True when the listener takes no more connections.
+    pub(crate) stop: watch::Receiver<bool>,
+}
+
+#[tonic::async_trait]
+impl BulkActions for BulkService {
+    type ActStream = Replies;
+    type RetryDependentsStream = Replies;
+
+    async fn act(&self, request: Request<BulkRequest>) -> Result<Response<Replies>, Status> {
+        let caller = Caller::of(&request);
+        let run = prepare(&self.forwarder, &caller, request.get_ref())?;
+        let progress = request.get_ref().progress.then(|| run.counts());
+        Ok(self.stream(caller, progress, run.run()))
+    }
+
+    async fn retry_dependents(&self, request: Request<RetryDependentsRequest>) -> Result<Response<Replies>, Status> {
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
+        let progress = request.progress.then(|| watch::channel(Counts::default()).1);
+        let forwarder = self.forwarder.clone();
+        Ok(self.stream(caller.clone(), progress, async move { retry_dependents(&forwarder, &caller, request).await }))
+    }
+}
+
+pub(super) fn prepare(forwarder: &Forwarder, caller: &Caller, request: &BulkRequest) -> Result<Run<Forwarder>, Status> {
+    Run::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request))
+}
+
+pub(super) async fn retry_dependents(
+    forwarder: &Forwarder,
+    caller: &Caller,
+    request: RetryDependentsRequest,
+) -> Result<BulkReply, Status> {
+    let mut parents = Vec::from_iter(request.parents.into_iter().map(JobId));
+    let Some(RetryRequest { id, force, .. }) = request.retry else {
+        return dependents::retry(forwarder.clone(), caller.clone(), &parents).await;
+    };
+    let own = forwarder.retry(RetryRequest { id, force, keep_waiting: true, session: None }, caller).await?;
+    if own.frees_dependents() {
+        parents.push(JobId(id));
+    }
+    match dependents::retry(forwarder.clone(), caller.clone(), &parents).await {
+        Ok(reply) => Ok(BulkReply { retry: Some(own), ..reply }),
+        Err(status) => Err(Status::unknown(format!("job {id} was retried, but {}", status.message()))),
+    }
+}
+
+impl BulkService {
+    /// Runs an action for as long as its caller waits and has its rights.
+    fn stream(
+        &self,
+        caller: Caller,
+        progress: Option<watch::Receiver<Counts>>,
+        action: impl Future<Output = Result<BulkReply, Status>> + Send + 'static,
+    ) -> Response<Replies> {
+        let (replies, stream) = mpsc::channel(1);
+        let mut stop = self.stop.clone();
+        tokio::spawn(async move {
+            let interrupted = |why: &str| Err(Status::unknown(format!("{why}; a part of the action may be done")));
+            let outcome = tokio::select! {
+                outcome = action => outcome,
+                status = caller.changed() => interrupted(status.message()),
+                _ = stop.wait_for(|stop| *stop) => interrupted("the node is stopping"),
+                () = report_until_caller_leaves(progress, &replies) => return,
+            };
+            let _ = replies.send(outcome).await; // Fails if the caller has left.
+        });
+        Response::new(ReceiverStream::new(stream))
+    }
+}
+
+async fn report_until_caller_leaves(
+    progress: Option<watch::Receiver<Counts>>,
+    replies: &mpsc::Sender<Result<BulkReply, Status>>,
+) {
+    let mut ticks = interval(PROGRESS_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = replies.closed() => return,
+            _ = ticks.tick() => if let Some(progress) = &progress {
+                let Counts { done, skipped } = *progress.borrow();
+                let _ = replies.try_send(Ok(BulkReply { done, skipped, ..BulkReply::default() })); // A slow reader misses some.
+            },
+        }
+    }
+}

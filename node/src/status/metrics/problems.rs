@@ -1,0 +1,57 @@
+//! The metrics of the diagnosis.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use raftdeck_diagnosis::{Kind, Severity, Tracker};
+use raftdeck_shared::wire::{NodeStatus, Problem};
+
+use super::out::Out;
+
+/// The maximum of series that name an object. Critical problems come first.
+const SERIES_MAX: usize = 200;
+
+pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
+    // Every cause has a line at all times, so that a query can tell no problem from no data.
+    let mut counts: BTreeMap<(String, Severity), f64> =
+        Kind::of_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect();
+    for problem in &status.problems {
+        *counts.entry((Kind::of(problem).name(), Severity::of(problem))).or_default() += 1.0;
+    }
+    let lines = counts
+        .iter()
+        .map(|((cause, severity), count)| (vec![("cause", &**cause), ("severity", severity.name())], *count));
+    out.gauges("raftdeck_problems", "Problems that the node reports, by their cause", lines)?;
+
+    let series: BTreeSet<_> =
+        status.problems.iter().map(|problem| (Reverse(Severity::of(problem)), labels(status, problem))).collect();
+    let lines = series
+        .iter()
+        .take(SERIES_MAX)
+        .map(|(_, labels)| (labels.iter().map(|(name, value)| (*name, &**value)).collect(), 1.0));
+    out.gauges(
+        "raftdeck_problem_active",
+        "1 for each problem that the node reports, with its object; at most 200 series",
+        lines,
+    )
+}
+
+/// The labels of a queue's problem stay the same when another node leads. Prometheus drops those without a value.
+fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 8] {
+    let kind = Kind::of(problem);
+    let member = status.known.iter().find(|member| member.node == problem.node && !Tracker::is_of_group(problem));
+    let labels: [(_, &str); 8] = [
+        ("cause", &kind.name()),
+        ("severity", Severity::of(problem).name()),
+        ("member", member.map_or("", |member| &member.name)),
+        ("queue", &problem.queue),
+        ("handler", &problem.handler),
+        ("schedule", &problem.schedule),
+        ("worker", if kind == Kind::WorkerFailing { &problem.worker } else { "" }),
+        ("user", &problem.user),
+    ];
+    labels.map(|(name, value)| (name, value.replace(['\\', '"', '\n'], "_")))
+}

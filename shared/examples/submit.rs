@@ -1,0 +1,25 @@
+//! Submits each line of its input as a job, and prints which of the four outcomes the call had.
+//!
+//! Try `echo hello | cargo run --example submit HOST:PORT`, with an API address from `raftdeck status`.
+
+use std::{error::Error, io, time::Duration};
+
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    wire::NewJob,
+};
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let client = Client::new(std::env::args().skip(1))?;
+    for line in io::stdin().lines() {
+        let job = NewJob { handler: "echo".into(), payload: line?.into(), ..NewJob::default() };
+        match client.submit(job, Duration::from_secs(10)).await {
+            Ok(job) => println!("done: job {}", job.id),
+            Err(error @ ClientError::Refused { .. }) => println!("refused: {error}"),
+            Err(error @ ClientError::NotDone(_)) => println!("not done: {error}"),
+            Err(error @ ClientError::Unknown(_)) => println!("unknown: {error}"),
+        }
+    }
+    Ok(())
+}

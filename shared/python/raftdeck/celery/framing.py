@@ -1,0 +1,87 @@
+"""Broadcasts as values of a key. Mostly a value is one message, which all releases can read."""
+
+import secrets
+import struct
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import groupby
+
+from . import messages
+from .messages import Message
+
+# A larger message goes in pieces. Each begins with `PIECE`, the id of its message, its offset and the whole size.
+VALUE_BYTES_MAX = 1_500_000
+PIECE = b"\1"
+PIECE_HEAD = struct.Struct(">c8sQQ")
+INCOMPLETE_MAX = 256  # messages whose pieces arrive side by side
+
+# Release 0.4.0 begins a value with several events with this, and each of them with its length.
+SEVERAL = b"\0"
+LENGTH_BYTES = 4
+
+# A monitor that selects events by their routing keys does not get merged ones, so only a backlog is merged.
+MERGED_FROM = 20
+MERGED_BYTES_MAX = 256 << 10
+
+
+def pieces(value: bytes) -> list[bytes]:
+    if len(value) <= VALUE_BYTES_MAX:
+        return [value]
+    name = secrets.token_bytes(8)
+    size = VALUE_BYTES_MAX - PIECE_HEAD.size
+    starts = range(0, len(value), size)
+    return [PIECE_HEAD.pack(PIECE, name, start, len(value)) + value[start : start + size] for start in starts]
+
+
+def merged_events(values: list[bytes]) -> Iterator[bytes]:
+    """Joins the events of tasks into lists, in the form in which Celery sends its own buffer."""
+    if len(values) < MERGED_FROM:
+        yield from values
+        return
+    size = max(MERGED_BYTES_MAX // max(map(len, values)), 1)
+    for start in range(0, len(values), size):
+        for can_merge, adjacent in groupby(map(messages.decode, values[start : start + size]), _can_merge):
+            events = list(adjacent)
+            if can_merge:
+                bodies = (event["body"].removeprefix(b"[").removesuffix(b"]") for event in events)
+                events = [{**events[0], "body": b"[" + b",".join(filter(None, bodies)) + b"]"}]
+                events[0]["properties"]["delivery_info"]["routing_key"] = "task.multi"
+            yield from map(messages.encode, events)
+
+
+def _can_merge(event: Message) -> bool:
+    is_of_task: bool = event["properties"]["delivery_info"]["routing_key"].startswith("task.")
+    return is_of_task and event.get("content-type") == "application/json" and not event["headers"].get("compression")
+
+
+class Reader:
+    """Takes the values of one key in their order."""
+
+    def __init__(self) -> None:
+        self._incomplete: dict[bytes, bytearray] = {}
+
+    def read(self, value: bytes) -> list[Message]:
+        received = []
+        with suppress(ValueError, struct.error):  # Someone else has written the key.
+            for whole in self._whole(value):
+                received.append(messages.decode(whole))
+        return received
+
+    def _whole(self, value: bytes) -> Iterator[bytes]:
+        if value.startswith(PIECE):
+            _, name, offset, size = PIECE_HEAD.unpack_from(value)
+            joined = self._incomplete.setdefault(name, bytearray())
+            if offset == len(joined):  # A piece may be written twice.
+                joined += value[PIECE_HEAD.size :]
+            if len(joined) == size:
+                yield bytes(self._incomplete.pop(name))
+            elif len(self._incomplete) > INCOMPLETE_MAX:
+                del self._incomplete[next(iter(self._incomplete))]
+        elif value.startswith(SEVERAL):
+            end = len(SEVERAL)
+            while end < len(value):
+                start = end + LENGTH_BYTES
+                end = start + int.from_bytes(value[end:start], "big")
+                yield value[start:end]
+        else:
+            yield value

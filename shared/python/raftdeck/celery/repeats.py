@@ -1,0 +1,115 @@
+"""Keeps a message that is sent twice from becoming two jobs.
+
+Each job has a unique key, which the nodes forget when it finishes. So only a sender that may be repeating itself does
+more: it first searches the finished jobs, which are on disk.
+"""
+
+import secrets
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+from .. import jobs_pb2 as wire
+from ..client import Client
+from ..errors import NotDone, Refused, Unknown
+from . import context, messages
+from .context import Role
+
+# The first run of a sender may still go on, and does not know of the second. So the keys of the second stay for this
+# many seconds.
+FIRST_RUN_SENDS_WITHIN = 3600
+
+# The tasks of a large fan-out mostly get new ids in each run. Their keys would fill the memory, and each search in vain
+# reads all finished jobs.
+KEPT_KEYS_MAX = 100
+MISSES_MAX = 20
+
+Key = tuple[str, str]  # A unique key counts within its queue, and an exchange may route one message to several.
+
+
+class Sender:
+    """A run of a task, or the end of a chord. A second run derives the same nonces as the first, as in release 0.4.0.
+
+    `workflow` has the task ids that are known to be the same in each run.
+    """
+
+    def __init__(self, name: str, is_repeat: bool, workflow: Iterable[str] = (), is_task: bool = False) -> None:
+        self._name = name
+        self._is_repeat = is_repeat
+        self._is_task = is_task
+        self._workflow = set(workflow) if is_repeat else set()
+        self._sent: Counter[str] = Counter()
+        self._misses: Counter[bool] = Counter()  # within the workflow, and outside
+
+    def nonce(self, task_id: str, headers: dict[str, Any]) -> str:
+        """Tells apart the messages with one task id."""
+        if not task_id:
+            return secrets.token_hex(8)
+        self._sent[task_id] += 1
+        sender = f"{self._name} {self._sent[task_id]}" if self._is_task else self._name
+        return messages.digest(f"{sender} {task_id} {headers.get('task')} {headers.get('group')}".encode())
+
+    def period(self, task_id: str) -> int:
+        """Returns the seconds for which the key of a job stays, or 0 if it ends with the job."""
+        is_kept = self._is_repeat and (task_id in self._workflow or len(self._sent) <= KEPT_KEYS_MAX)
+        return FIRST_RUN_SENDS_WITHIN if is_kept else 0
+
+    def has_sent_before(self, client: Client, task_id: str, job: wire.NewJob) -> bool:
+        is_of_workflow = task_id in self._workflow
+        if not self._is_repeat or self._misses[is_of_workflow] >= MISSES_MAX:
+            return False
+        is_found = key_of(job) in existing_keys(client, [job.unique.key])
+        self._misses[is_of_workflow] += not is_found
+        return is_found
+
+
+def current_sender() -> Sender:
+    sender: Sender | None = context.of_thread().get("sender") or getattr(
+        context.running_request(), "_raftdeck_sender", None
+    )
+    return sender or Sender(secrets.token_hex(8), is_repeat=False)
+
+
+def on_task_prerun(task: Any, **_: Any) -> None:
+    """Later, Celery takes the next task out of the chain of the request."""
+    request = task.request
+    if receipt := messages.receipt(request):
+        workflow = task_ids([{"task_id": request.id}, request.chain, request.callbacks, request.errbacks])
+        request._raftdeck_sender = Sender(
+            f"job {receipt['job']}", messages.MAY_HAVE_RUN in receipt, workflow, is_task=True
+        )
+
+
+def task_ids(signatures: object) -> Iterator[str]:
+    if isinstance(signatures, dict):
+        if "task_id" in signatures:
+            yield str(signatures["task_id"])
+        signatures = list(signatures.values())
+    if isinstance(signatures, list | tuple):
+        for part in signatures:
+            yield from task_ids(part)
+
+
+def existing_keys(client: Client, wanted: list[str]) -> set[Key]:
+    """Returns those of some unique keys that a job has, finished or not."""
+    found: set[Key] = set()
+    with suppress(Refused):  # This user may not list jobs.
+        while wanted:
+            try:
+                jobs = client.jobs(query="unique:" + ",".join(wanted[: messages.KEYS_PER_QUERY]), limit=None)
+            except (NotDone, Unknown):
+                if context.role() != Role.TASK:
+                    raise
+            else:
+                found.update((_without_partition(job.queue), job.unique_key) for job in jobs)
+                wanted = wanted[messages.KEYS_PER_QUERY :]
+    return found
+
+
+def key_of(job: wire.NewJob) -> Key:
+    return _without_partition(job.queue), job.unique.key
+
+
+def _without_partition(queue: str) -> str:
+    return queue.partition("@")[0]

@@ -1,0 +1,93 @@
+"""A task that may run only once, and whose worker has fallen silent.
+
+The task may still run, so its job waits. If the first worker returns, it has no lease any more, and leaves the outcome
+in a key. The worker that gets the job next settles it with that outcome.
+"""
+
+import json
+from contextlib import suppress
+
+from grpc import StatusCode as Code
+
+from ..caller import TIMEOUT
+from ..client import Client
+from ..errors import Error, Refused
+from ..leases import STARTED_STEP, End, Lease, Note, Outcome
+from .settings import Settings
+from .store import DAY, NOTICE, store_of
+
+# The job is postponed once for each of these numbers, by so many leases.
+WAITS = (1, 2, 4, 8)
+
+# Events in the history of a job.
+EXPIRED = "lease_expired"
+CANCELLED = "cancelled"
+
+STILL_RUNS = b"runs"
+STILL_RUNS_FOR = 60.0  # seconds
+
+
+def has_started_before(client: Client, lease: Lease) -> bool:
+    """Whether the task has started in a worker that has given no outcome."""
+    if lease.noted_in(STARTED_STEP) == lease.job.attempt:
+        return False  # Its worker has stopped it and given it back.
+    # Many waits push the expiry out of the job's history, and the start then looks like that of an older attempt.
+    if not any(map(lease.is_noted_since_last_outcome, (STARTED_STEP, _step(WAITS[0])))):
+        return False
+    with suppress(Error):
+        for event in reversed(client.get(lease.job.id).history):
+            if event.what in (EXPIRED, CANCELLED):
+                return event.what == EXPIRED  # Otherwise an operator has cancelled and retried it.
+    return True
+
+
+def is_cancelled_since_claim(client: Client, lease: Lease) -> bool:
+    """Also if the job has been retried or deleted since."""
+    try:
+        history = client.get(lease.job.id).history
+    except Refused as refusal:
+        return refusal.code == Code.NOT_FOUND
+    claimed_at_ms = lease.job.deadline_ms - lease.job.lease_ms
+    return any(event.what == CANCELLED and event.at_ms >= claimed_at_ms for event in history)
+
+
+class LateOutcomes:
+    def __init__(self, settings: Settings) -> None:
+        self._store = store_of(settings, TIMEOUT)
+        self._lease_ms = 1000 * settings.lease
+
+    def report_running(self, lease: Lease) -> None:
+        self._store.put(self._key(lease, lease.job.attempt) + STILL_RUNS, NOTICE, STILL_RUNS_FOR)
+
+    def report(self, lease: Lease, outcome: Outcome) -> None:
+        value = json.dumps([outcome.end.name, outcome.error]).encode()
+        self._store.put(self._key(lease, lease.job.attempt), NOTICE + value, DAY)
+
+    def reported(self, lease: Lease) -> Outcome | None:
+        if value := self._read(lease):
+            end, error = json.loads(value)
+            return Outcome(End[end], error=error)
+        return None
+
+    def postponement(self, lease: Lease) -> Outcome | None:
+        """Returns `None` if the job has waited long enough."""
+        started_in = lease.noted_in(STARTED_STEP) or 0
+        left = [leases for leases in WAITS if (lease.noted_in(_step(leases)) or 0) <= started_in]
+        if self._read(lease, STILL_RUNS) is not None:
+            left = [WAITS[0]]
+        if not left:
+            return None
+        note = Note(_step(left[0]), "its worker fell silent, and may still run it; the job waits for the outcome")
+        return Outcome(End.RELEASE, delay_ms=left[0] * self._lease_ms, note=note)
+
+    def _read(self, lease: Lease, suffix: bytes = b"") -> bytes | None:
+        with suppress(Refused):  # This user has no keys.
+            return self._store.read(self._key(lease, lease.noted_in(STARTED_STEP)) + suffix)
+        return None
+
+    def _key(self, lease: Lease, attempt: int | None) -> bytes:
+        return self._store.key(f"outcomes/{lease.job.id}-{attempt}/")
+
+
+def _step(leases: int) -> str:
+    return f"raftdeck-wait-{leases}"

@@ -1,0 +1,36 @@
+//! Adds up the replies of several groups. The sum has no log index, because each group has its own log.
+
+use crate::wire::{LimitsReply, SchedulesReply, WorkersReply};
+
+#[doc(hidden)]
+impl LimitsReply {
+    pub fn append(&mut self, next: LimitsReply) {
+        self.queues.extend(next.queues);
+        self.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
+        self.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
+        self.waits.extend(next.waits);
+        self.applied = 0;
+    }
+}
+
+#[doc(hidden)]
+impl WorkersReply {
+    pub fn append(&mut self, next: WorkersReply) {
+        for worker in next.workers {
+            match self.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
+                Ok(place) => self.workers[place].running += worker.running,
+                Err(place) => self.workers.insert(place, worker),
+            }
+        }
+        self.applied = 0;
+    }
+}
+
+#[doc(hidden)]
+impl SchedulesReply {
+    pub fn append(&mut self, next: SchedulesReply) {
+        self.schedules.extend(next.schedules);
+        self.schedules.sort_by_cached_key(|status| status.schedule.as_ref().map(|schedule| schedule.name.clone()));
+        self.applied = 0;
+    }
+}

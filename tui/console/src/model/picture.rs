@@ -1,0 +1,35 @@
+//! What the picture of the cluster shows, as far as that depends on the operator.
+
+use super::{Model, view::View};
+use crate::{
+    history::past::Playback,
+    world::traffic::{Flight, is_eventful},
+};
+
+impl Model {
+    /// Whether the picture is the main pane of the cluster view.
+    pub(crate) fn is_stage(&self) -> bool {
+        let is_lesson_on_raft = self.lesson.is_some() && !self.live.has_groups();
+        let is_default = is_lesson_on_raft || self.live.is_slow_motion();
+        self.is_replay_shown || is_default != self.is_layout_switched
+    }
+
+    /// The messages in the picture.
+    pub(crate) fn flights(&self) -> Vec<Flight> {
+        let shows_routine = self.playback.is_some() || self.is_stage();
+        let stretched = self.playback.as_ref().and_then(Playback::stretched);
+        self.shown().flights(stretched, |message| shows_routine || is_eventful(message))
+    }
+
+    /// The message that the operator has opened, for as long as time stands still with it in the picture.
+    pub(crate) fn opened_flight(&self) -> Option<Flight> {
+        let opened =
+            self.opened_message.filter(|_| self.view == View::Cluster && self.playback.is_some() && !self.playing())?;
+        self.flights().into_iter().find(|flight| flight.message == opened)
+    }
+
+    /// Whether the live picture needs a steady flow of frames.
+    pub(super) fn is_picture_moving(&self) -> bool {
+        self.view == View::Cluster && (self.is_stage() || self.live.traffic.is_moving(self.live.now.unix_ms))
+    }
+}

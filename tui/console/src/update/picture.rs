@@ -1,0 +1,78 @@
+//! The keys of the picture of the cluster.
+
+use raftdeck_shared::wire::SentMessage;
+
+use super::{navigation, playback};
+use crate::{
+    history::{facts::KEPT_MS, replay::Replay},
+    model::{
+        Model, Source,
+        view::{Pane, View},
+    },
+    world::node::Node,
+};
+
+/// Stands for the election timeout if no node reports one, as a single node does not.
+const ELECTION_TIMEOUT_MS: u64 = 600;
+
+pub(crate) fn switch_layout(model: &mut Model) {
+    let was_stage = model.is_stage();
+    model.is_replay_shown = false;
+    model.is_layout_switched ^= model.is_stage() == was_stage;
+    show_picture(model);
+}
+
+fn show_picture(model: &mut Model) {
+    model.focus = Pane::Nodes;
+    model.zoom = false;
+    model.shows_matrix = false;
+}
+
+/// A narrow dashboard has room for the matrix only while that has the focus.
+pub(crate) fn switch_matrix(model: &mut Model) {
+    model.shows_matrix = !model.shows_matrix;
+    model.focus = if model.shows_matrix { Pane::Links } else { Pane::Nodes };
+}
+
+/// Moves the focus to the next pane. On the stage, the nodes and the links are one.
+pub(crate) fn turn_focus(model: &mut Model, by: isize) {
+    model.focus = model.focus.turned(by, model.shown().has_groups());
+    if model.focus == Pane::Links && model.is_stage() {
+        turn_focus(model, by);
+    }
+}
+
+/// Replays the last election or fault before the moment that is shown, or else the last of all.
+pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
+    let timeouts = model.live.nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
+    let timeout_ms = timeouts.fold(ELECTION_TIMEOUT_MS, u64::max).min(KEPT_MS);
+    let positions = model.playback.as_ref().map(|playback| playback.position).into_iter().chain([model.history.end()]);
+    let found = positions.into_iter().find_map(|before| Replay::of_last(&model.history, before, timeout_ms));
+    let replay = found.ok_or(match model.source {
+        Source::Cluster => "this console has seen no election and no fault lately",
+        Source::Recording | Source::Simulation(_) => "there was no election and no fault so far",
+    })?;
+    navigation::go(model, View::Cluster);
+    show_picture(model);
+    playback::hold(model);
+    model.is_replay_shown = true;
+    if let Some(playback) = &mut model.playback {
+        playback.start_replay(&model.history, replay);
+        playback.moved_run_ms = model.now.run_ms;
+    }
+    Ok(())
+}
+
+pub(crate) fn open_message(model: &mut Model, message: SentMessage) {
+    playback::hold(model);
+    model.toast = None;
+    model.opened_message = Some(message);
+}
+
+pub(crate) fn open_next_message(model: &mut Model) -> Result<(), String> {
+    let drawn = &model.last_frame.flights;
+    let next = drawn.iter().position(|flight| Some(flight.message) == model.opened_message).map_or(0, |at| at + 1);
+    let flight = drawn.get(next).or(drawn.first()).ok_or("the picture has no message now")?;
+    open_message(model, flight.message);
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! What the table, the logs and the picture all say about a node: its role, its side of a partition, and its election timer.
+
+use raftdeck_control::cluster::quorum::is_frozen;
+use raftdeck_shared::wire::Role;
+
+use crate::{
+    model::Model,
+    style::theme::Tone,
+    world::{
+        fact::Slot,
+        node::{Conn, Node},
+        overview::Overview,
+        status::Status,
+    },
+};
+
+/// The names of the sides of a partition.
+pub(super) const SIDES: [&str; 9] = ["A", "B", "C", "D", "E", "F", "G", "H", "I"];
+
+/// Returns the side of a node in a partition. One that can have a leader is good.
+pub(super) fn side(overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
+    let at = overview.side(node)?;
+    let has_quorum = overview.sides[at].iter().any(|node| overview.network.can_lead(*node));
+    Some((SIDES.get(at).unwrap_or(&"+"), if has_quorum { Tone::Good } else { Tone::Bad }))
+}
+
+/// Returns the mark of a node that leads, is down, is on a side of a partition, or has faults.
+pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
+    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
+        Some((glyphs.leader, Tone::Good))
+    } else if node.failed && !world.gone(node) {
+        Some((glyphs.down, Tone::Bad))
+    } else if let Some(side) = side(overview, node) {
+        Some(side)
+    } else if node.last_status().is_some_and(|status| !status.faults.is_empty()) {
+        Some((glyphs.cut, Tone::Bad))
+    } else {
+        None
+    }
+}
+
+pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, Tone) {
+    let node = &model.shown().nodes[slot.0];
+    let glyphs = &model.skin.glyphs;
+    let is_connected_to_others = node.id.is_some_and(|id| overview.up(id));
+    let (text, tone) = match (&node.conn, node.last_status()) {
+        _ if model.shown().gone(node) => ("gone", Tone::Dim),
+        (Conn::Live, Some(_)) if model.shown().removed(node) => ("removed", Tone::Dim),
+        (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
+        (Conn::Live, Some(_)) if !model.shown().has_replica(node) => ("no replica", Tone::Dim),
+        (Conn::Live, Some(status)) => match status.role() {
+            Role::Leader if overview.stale.contains(&slot) => ("STALE ldr", Tone::Bad),
+            Role::Leader => return (format!("LEADER {}", glyphs.leader), Tone::Good),
+            Role::Candidate => ("candidate", Tone::Warn),
+            Role::PreCandidate => ("pre-cand.", Tone::Warn),
+            _ if !status.groups.is_empty() && !overview.network.voters.contains(status.id()) => {
+                ("learner", Tone::Plain)
+            }
+            Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
+        },
+        (Conn::Foreign(_), _) => ("foreign", Tone::Bad),
+        (Conn::Silent { .. }, _) => ("silent ?", Tone::Warn),
+        (Conn::Connecting | Conn::Live, None) if !node.failed => ("waiting", Tone::Warn),
+        (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {
+            ("unseen ?", Tone::Warn)
+        }
+        (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) => {
+            return (format!("down {}", glyphs.down), Tone::Bad);
+        }
+    };
+    (text.to_owned(), tone)
+}
+
+/// Returns the time until a node would start an election, and its timeout.
+pub(super) fn until_election(status: &Status) -> Option<(u64, u64)> {
+    let timeout = status.election_timeout_ms;
+    (timeout > 0 && status.role() != Role::Leader).then(|| (status.election_left_ms.min(timeout), timeout))
+}
+
+pub(super) fn election_bar(model: &Model, status: &Status, cells: usize) -> Option<(String, Tone)> {
+    let (left, timeout) = until_election(status)?;
+    let filled = (left.saturating_mul(cells as u64).div_ceil(timeout) as usize).min(cells);
+    let glyphs = &model.skin.glyphs;
+    let bar = glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(cells - filled);
+    // The last quarter is a warning.
+    Some((bar, if left < timeout / 4 { Tone::Warn } else { Tone::Dim }))
+}

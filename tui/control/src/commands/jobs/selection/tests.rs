@@ -1,0 +1,135 @@
+//! A filter option selects what it says, whatever its value: it is applied, or it is refused.
+
+use clap::FromArgMatches as _;
+use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+use raftdeck_jobs::JobState;
+use raftdeck_shared::query::JobFields;
+
+use super::*;
+
+const NOW_MS: u64 = 100_000;
+const VALUES: &[&str] = &[
+    "",
+    " ",
+    "0",
+    "0s",
+    "0ms",
+    "30s",
+    "a",
+    "b",
+    "A",
+    "*",
+    "a,b",
+    "a b",
+    "!a",
+    "\"",
+    "é",
+    "completed",
+    "available",
+    "queue:a",
+    "!queue:a",
+    "queue:a,age>30s",
+    "queue:a,handler:b",
+    "!queue:$UNSET",
+    "queue:",
+    "age>30s",
+];
+
+fn jobs() -> Vec<JobFields<'static>> {
+    let job = |id: u64| {
+        let text = |bit: u64| if id >> bit & 1 == 0 { "a" } else { "b" };
+        let at_ms = if id & 32 == 0 { 0 } else { NOW_MS - 1 };
+        let state =
+            [JobState::Available, JobState::Suspended, JobState::Completed, JobState::Discarded][id as usize / 64];
+        // The key doubles as the payload.
+        JobFields {
+            id,
+            state,
+            queue: text(0),
+            handler: text(1),
+            batch: text(2),
+            error: text(3),
+            key: text(4),
+            unique: "",
+            schedule: "",
+            worker: "",
+            priority: 5,
+            attempt: 1,
+            submitted_at_ms: at_ms,
+            run_at_ms: 0,
+            started_at_ms: None,
+            ended_at_ms: None,
+            finished_at_ms: state.is_final().then_some(at_ms),
+        }
+    };
+    (0..256).map(job).collect()
+}
+
+fn parser() -> clap::Command {
+    JobFilter::augment_args(clap::Command::new("filter")).no_binary_name(true)
+}
+
+/// The jobs that a node would take, unless the command line or the node refuses the filter.
+fn selected(action: BulkAction, options: &[(String, &str)]) -> Option<Vec<u64>> {
+    let given = parser().try_get_matches_from(options.iter().map(|(name, value)| format!("--{name}={value}"))).ok()?;
+    let selection = Selection { filter: JobFilter::from_arg_matches(&given).unwrap(), ..Selection::default() };
+    let query = action.selection(selection.request(action).ok()?.query.parse().ok()?).ok()?;
+    let matches =
+        |job: &JobFields<'_>| query.matches_fields(job, NOW_MS) && query.matches_payload(job, job.key.as_bytes());
+    Some(jobs().into_iter().filter(matches).map(|job| job.id).collect())
+}
+
+/// Whether the one who typed an option means this job. Nobody means a job by an empty value or by a slip.
+fn is_meant(name: &str, value: &str, job: &JobFields<'_>) -> bool {
+    let contains = |text: &str| !value.is_empty() && text.contains(&value.to_lowercase());
+    let is_old = job.submitted_at_ms == 0;
+    match (name, value) {
+        ("queue", _) => job.queue == value,
+        ("handler", _) => job.handler == value,
+        ("batch", _) => job.batch == value,
+        ("state", _) => job.state.as_str().starts_with(&value.to_lowercase()),
+        ("error", _) => contains(job.error),
+        ("payload", _) => contains(job.key),
+        ("older-than", "30s") | ("query", "age>30s") => is_old,
+        ("older-than", _) => true,
+        ("newer-than", _) => value == "30s" && !is_old,
+        ("query", "queue:a") => job.queue == "a",
+        ("query", "!queue:a") => job.queue != "a",
+        ("query", _) if value.contains(':') || value.trim().is_empty() => false,
+        ("query", words) => {
+            let row = [&job.id.to_string(), job.state.as_str(), job.queue, job.handler, job.error, job.key].join(" ");
+            words
+                .split(' ')
+                .all(|word| row.contains(&word.trim_start_matches('!').to_lowercase()) != word.starts_with('!'))
+        }
+        _ => panic!("say here what --{name} means"),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(65), ..ProptestConfig::with_cases(1500) })]
+
+    #[test]
+    fn a_further_option_never_selects_more_jobs_and_is_never_ignored(
+        action in select(vec![
+            BulkAction::Purge, BulkAction::Cancel, BulkAction::Terminate,
+            BulkAction::Retry, BulkAction::Suspend, BulkAction::Unsuspend,
+        ]),
+        names in Just(Vec::from_iter(parser().get_arguments().map(|option| option.get_long().unwrap().to_owned())))
+            .prop_shuffle(),
+        values in prop::collection::vec(select(VALUES), 1..4),
+    ) {
+        let mut options = Vec::new();
+        let mut before = selected(action, &[("query".to_owned(), "queue:*")]).unwrap();
+        for (name, value) in names.into_iter().zip(values) {
+            options.push((name.clone(), value));
+            let Some(after) = selected(action, &options) else {
+                options.pop();
+                continue;
+            };
+            let jobs = jobs();
+            before.retain(|id| is_meant(&name, value, &jobs[*id as usize]));
+            prop_assert_eq!(&after, &before, "{} {:?}", action, options);
+        }
+    }
+}

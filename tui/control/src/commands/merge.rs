@@ -1,0 +1,24 @@
+//! The option of the commands that otherwise replace a whole definition.
+
+use clap::Args;
+
+use super::preview::Difference;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
+pub struct Merge {
+    /// Change only what is named, and keep the rest
+    #[arg(id = "merge", long)]
+    pub is_set: bool,
+}
+
+impl Merge {
+    /// Returns a warning for each limit that ends because its option was left out.
+    pub fn lifted_limits(changes: &[Difference]) -> Vec<String> {
+        let lifted = changes.iter().filter(|change| change.new.is_none());
+        lifted
+            .filter_map(|Difference { name, old, .. }| {
+                Some(format!("the limit --{name} {} is removed; --merge keeps it", old.as_ref()?))
+            })
+            .collect()
+    }
+}

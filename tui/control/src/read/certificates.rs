@@ -1,0 +1,91 @@
+//! The certificates of a folder, as JSON and as rows.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use raftdeck_shared::{
+    certificate::{AUTHORITIES, chain_expires, expires, read_certificates},
+    identity::Identity,
+};
+use serde::Serialize;
+
+use crate::text::{
+    row::Row,
+    tone::Tone,
+    values::{day, ms},
+};
+
+/// A certificate with fewer days left is due for renewal.
+pub const DAYS_MIN: u32 = 30;
+
+const SECONDS_PER_DAY: u64 = 86_400;
+
+#[derive(Debug, Serialize)]
+pub struct Listed {
+    pub file: String,
+    owner: String,
+    expires: Option<String>,
+    days: Option<u32>,
+}
+
+impl Listed {
+    pub fn describe(&self) -> String {
+        format!("{} ({}) until {}", self.file, self.owner, self.expires.as_deref().unwrap_or("an unknown day"))
+    }
+
+    pub fn row(&self) -> Row {
+        let expires = self.expires.as_deref().unwrap_or_default();
+        let tone = if self.days < Some(DAYS_MIN) { Tone::Bad } else { Tone::Good };
+        Row::new(&format!("{} {expires}", self.file))
+            .name("file", &self.file)
+            .field("owner", &*self.owner)
+            .field("expires", expires)
+            .toned("days", self.days, tone)
+    }
+}
+
+pub fn listed(folder: &Path) -> Result<Vec<Listed>, String> {
+    let mut all = Vec::new();
+    for path in paths(folder)? {
+        let is_authority = path.ends_with(AUTHORITIES);
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        let Ok(chain) = read_certificates(&path) else {
+            all.push(Listed {
+                file: file.to_string(),
+                owner: "no certificate in PEM".into(),
+                expires: None,
+                days: None,
+            });
+            continue;
+        };
+        for certificate in chain.iter().take(if is_authority { usize::MAX } else { 1 }) {
+            let (owner, expires) = match is_authority {
+                true => ("authority".to_owned(), expires(certificate)),
+                false => {
+                    (Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()), chain_expires(&chain))
+                }
+            };
+            let expires = expires.map_err(|why| format!("{}: {why}", path.display()))?;
+            let days = days(expires.duration_since(SystemTime::now()).unwrap_or_default());
+            let date = day(ms(expires.duration_since(UNIX_EPOCH).unwrap_or_default()));
+            all.push(Listed { file: file.to_string(), owner, expires: Some(date), days: Some(days) });
+        }
+    }
+    Ok(all)
+}
+
+/// The files of certificates in a folder, by name.
+pub fn paths(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+    let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
+    let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();
+    paths.sort();
+    Ok(paths)
+}
+
+pub fn days(time: Duration) -> u32 {
+    u32::try_from(time.as_secs() / SECONDS_PER_DAY).unwrap_or(u32::MAX)
+}

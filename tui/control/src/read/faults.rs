@@ -1,0 +1,109 @@
+//! The faults that a status lists.
+
+use raftdeck_shared::{
+    describe::fault_end,
+    faults,
+    ids::NodeId,
+    plain::plain,
+    wire::{Fault, FaultEffect, fault_spec},
+};
+use serde::Serialize;
+
+use super::reader::NameOf;
+use crate::{
+    legacy,
+    object::ObjectId,
+    text::{cells::clean, row::Row, tone::Tone},
+};
+
+pub fn kind(fault: &Fault) -> Option<&fault_spec::Fault> {
+    fault.spec.as_ref()?.fault.as_ref()
+}
+
+/// The other end of the link, if it is a fault of a link.
+pub fn peer(fault: &Fault) -> Option<NodeId> {
+    kind(fault).and_then(faults::peer).map(NodeId)
+}
+
+/// The other end of the link, if it is cut.
+pub fn cut(fault: &Fault) -> Option<NodeId> {
+    peer(fault).filter(|_| matches!(kind(fault), Some(fault_spec::Fault::Cut(_))))
+}
+
+/// Whether the node takes no messages.
+pub fn freezes(fault: &Fault) -> bool {
+    matches!(kind(fault), Some(fault_spec::Fault::Pause(_)))
+}
+
+/// Describes a fault. If it has no text of its own, because it is simulated or of a newer release, its label describes it.
+pub fn describe(fault: &Fault) -> String {
+    let words = kind(fault).map(faults::words).filter(|words| !words.is_empty());
+    words.unwrap_or_else(|| if fault.label.is_empty() { format!("fault {}", fault.id) } else { clean(&fault.label) })
+}
+
+pub fn effect(fault: &Fault) -> String {
+    kind(fault).map(|kind| faults::effect(kind, &fault.effect.unwrap_or_default())).unwrap_or_default()
+}
+
+/// Describes a fault with the node or the link that has it.
+pub fn name(node: &str, fault: &Fault, names: &dyn Fn(NodeId) -> String) -> String {
+    let peer = peer(fault).map(|peer| format!(" -> {}", names(peer))).unwrap_or_default();
+    format!("{node}{peer}: {}", describe(fault))
+}
+
+/// Where a fault is: `n1`, `n1 -> n2`, or `n1 - n2` for both directions.
+pub fn place(node: &str, fault: &fault_spec::Fault, name: impl Fn(NodeId) -> String) -> String {
+    let arrow = if matches!(fault, fault_spec::Fault::Cut(_)) { "-" } else { "->" };
+    faults::peer(fault).map_or_else(|| node.to_owned(), |peer| format!("{node} {arrow} {}", name(NodeId(peer))))
+}
+
+/// An active or past fault of one node.
+#[derive(Debug, Serialize)]
+pub struct Listed {
+    id: String,
+    node: String,
+    kind: &'static str,
+    pub what: String,
+    #[serde(rename = "where")]
+    pub place: String,
+    pub left_ms: u64,
+    pub ended: Option<&'static str>,
+    label: String,
+    effect: String,
+    measured: serde_json::Value,
+    #[serde(skip)]
+    pub object: ObjectId,
+}
+
+impl Listed {
+    pub fn of(node: NodeId, fault: &Fault, has_ended: bool, name: NameOf<'_>) -> Listed {
+        let measured = fault.effect.unwrap_or_default();
+        Listed {
+            id: format!("{}:{}", name(node), fault.id),
+            node: name(node),
+            kind: kind(fault).map_or("unknown", faults::kind),
+            what: describe(fault),
+            place: kind(fault).map_or_else(|| name(node), |kind| place(&name(node), kind, name)),
+            left_ms: if has_ended { 0 } else { fault.left_ms },
+            ended: has_ended.then(|| fault_end(fault.end())),
+            label: plain(&fault.label),
+            effect: if has_ended && measured == FaultEffect::default() { "nothing".into() } else { effect(fault) },
+            measured: legacy::measured(measured),
+            object: ObjectId::Fault { node, number: fault.id },
+        }
+    }
+
+    pub fn row(&self) -> Row {
+        let what = if self.kind == "cut" {
+            format!("link {} is cut", self.place)
+        } else {
+            format!("{}: {}", self.place, self.what)
+        };
+        Row::new(&self.id)
+            .of(self.object.clone())
+            .toned("fault", what, Tone::Bad)
+            .field("id", &*self.id)
+            .field("effect", &*self.effect)
+            .toned("by", &*self.label, Tone::Dim)
+    }
+}

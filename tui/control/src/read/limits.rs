@@ -1,0 +1,114 @@
+//! The limits of queues, and the jobs that limits and ordering keys hold back.
+
+use std::time::Duration;
+
+use raftdeck_shared::{
+    groups::GroupSet,
+    wire::{LimitsReply, QueueLimits, Rate, Wait},
+};
+use serde_json::{Value, json};
+
+use super::reader::{Partial, Reader};
+use crate::{
+    failure::Failure,
+    object::ObjectId,
+    text::{
+        Table, format_duration,
+        row::{Row, Values, describe_values},
+        table::Columns,
+    },
+};
+
+pub const UNLIMITED: &str = "unlimited";
+
+const LIMITS: Table<7> = Table {
+    columns: [
+        ("QUEUE", "queue"),
+        ("RUNNING", "running"),
+        ("RATE", "rate"),
+        ("RUNNING PER KEY", "running-per-key"),
+        ("RATE PER KEY", "rate-per-key"),
+        ("WAITING", "waiting"),
+        ("MAX WAIT", "max-wait"),
+    ],
+    short: None,
+    optional: &[4, 3],
+};
+
+pub const THROTTLED_COLUMNS: Columns = &[("queue", 0), ("key", 1), ("held back", 0), ("next job", 2), ("waits for", 0)];
+
+pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
+    reader.of_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append).await
+}
+
+/// Reads the limits of one queue from its own group, so that no other group has to answer.
+pub async fn of_queue(reader: &Reader, queue: &str) -> Result<QueueLimits, Failure> {
+    let groups = GroupSet::of_queue(queue, reader.routes().await?.group_count());
+    let group = groups.iter().next().expect("a queue has a group");
+    let all = reader.client.in_group(group).limits(reader.timeout).await?.queues;
+    Ok(all.into_iter().find(|limits| limits.queue == queue).unwrap_or_default())
+}
+
+pub fn limits_json(limits: &QueueLimits) -> Value {
+    let rate = |rate: Option<Rate>| rate.map(|rate| json!({ "jobs": rate.jobs, "period_ms": rate.period_ms }));
+    json!({
+        "queue": limits.queue,
+        "running": limits.running,
+        "rate": rate(limits.rate),
+        "running_per_key": limits.running_per_key,
+        "rate_per_key": rate(limits.rate_per_key),
+        "waiting": limits.waiting,
+        "max_wait_ms": limits.max_wait_ms,
+    })
+}
+
+pub fn limits_row(limits: &QueueLimits) -> Row {
+    let mut row = Row::new(&limits.queue).name("queue", &limits.queue).of(ObjectId::Queue(limits.queue.clone()));
+    for (name, limit) in
+        [("running", limits.running), ("running-per-key", limits.running_per_key), ("waiting", limits.waiting)]
+    {
+        row = row.field(name, limit).argument(name, limit);
+    }
+    for (name, rate) in [("rate", limits.rate), ("rate-per-key", limits.rate_per_key)] {
+        let rate = rate
+            .map(|Rate { jobs, period_ms }| format!("{jobs}/{}", format_duration(Duration::from_millis(period_ms))));
+        row = row.field(name, rate.clone()).argument(name, rate);
+    }
+    let max_wait = limits
+        .max_wait_ms
+        .map(|ms| if ms == 0 { UNLIMITED.to_owned() } else { format_duration(Duration::from_millis(ms)) });
+    row.field("max-wait", max_wait.clone()).argument("max-wait", max_wait)
+}
+
+pub fn limits(queues: &[QueueLimits], columns: Option<usize>) -> String {
+    LIMITS.text(columns, &Vec::from_iter(queues.iter().map(limits_row)))
+}
+
+/// Returns the limits under the names of their options.
+pub fn limit_values(limits: &QueueLimits) -> Values<6> {
+    let row = limits_row(limits);
+    ["running", "running-per-key", "waiting", "rate", "rate-per-key", "max-wait"]
+        .map(|name| (name, row.given(name).map(str::to_owned)))
+}
+
+pub fn describe_limits(limits: &QueueLimits) -> String {
+    describe_values(limit_values(limits), "no limits")
+}
+
+pub fn wait_json(Wait { queue, key, waiting, next, behind }: &Wait) -> Value {
+    json!({ "queue": queue, "key": key, "waiting": waiting, "next": next, "behind": behind })
+}
+
+pub fn wait_row(wait: &Wait) -> Row {
+    let behind = match &wait.behind[..] {
+        [] => "the rate limit".into(),
+        [job] => format!("job {job}"),
+        jobs => format!("jobs {}", Vec::from_iter(jobs.iter().map(u64::to_string)).join(", ")),
+    };
+    Row::new(&format!("{} {}", wait.queue, wait.key))
+        .name("queue", &wait.queue)
+        .field("key", &*wait.key)
+        .field("held back", wait.waiting)
+        .field("next job", wait.next)
+        .field("waits for", behind)
+}

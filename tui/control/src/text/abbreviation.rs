@@ -1,0 +1,77 @@
+//! Shortens a name for drawing, so that it still differs from the names beside it.
+
+use std::collections::BTreeSet;
+
+use super::cells::{fit, width};
+
+/// Returns at most `cells` cells of a name. Each `mark` stands for characters that are left out.
+///
+/// A name loses its end, unless that tells it from one of the `others`: `queue-node-1b` beside `queue-node-1` becomes `que~e-1b`.
+pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: char) -> String {
+    if width(name) <= cells {
+        return name.to_owned();
+    }
+    let cut = fit(name, cells, false, mark).trim_end().to_owned();
+    let others = others.iter().map(AsRef::as_ref).filter(|other| *other != name);
+    let differences =
+        BTreeSet::from_iter(others.map(|other| name.chars().zip(other.chars()).take_while(|(a, b)| a == b).count()));
+    if differences.last().is_none_or(|last| last + 1 < cut.chars().count()) {
+        return cut;
+    }
+    let characters = Vec::from_iter(name.chars());
+    let last = characters.len() - 1;
+    // The places where other names branch off come first, then some context for them, and then the beginning.
+    let around = |offset: isize| differences.iter().rev().map(move |at| at.saturating_add_signed(offset));
+    let wanted = [0, -1, 1, -2, 2, -3].into_iter().flat_map(around).chain(0..cells);
+    let mut kept = BTreeSet::new();
+    for at in wanted.map(|at| at.min(last)) {
+        if kept.insert(at) && width(&with_marks(&characters, &kept, mark)) > cells {
+            kept.remove(&at);
+        }
+    }
+    if kept.is_empty() { cut } else { with_marks(&characters, &kept, mark) }
+}
+
+fn with_marks(characters: &[char], kept: &BTreeSet<usize>, mark: char) -> String {
+    let mut text = String::new();
+    let mut next = 0;
+    for at in kept {
+        if *at > next {
+            text.push(mark);
+        }
+        text.push(characters[*at]);
+        next = at + 1;
+    }
+    if next < characters.len() {
+        text.push(mark);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+
+    use super::*;
+
+    #[test]
+    fn a_name_keeps_what_tells_it_from_the_others() {
+        assert_eq!(abbreviate("queue-node-1b", &["mail"], 8, '~'), "queue-n~");
+        assert_eq!(abbreviate("queue-node-1b", &["queue-node-1"], 8, '~'), "que~e-1b");
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(65), ..ProptestConfig::default() })]
+
+        #[test]
+        fn similar_names_stay_distinct(
+            names in prop::collection::btree_set("raftdeck-(eu|us|日本)-production-1[0-2]?b?(\\.example\\.org)?", 2..9),
+            cells in 12..30_usize,
+        ) {
+            let names = Vec::from_iter(names);
+            let shown = BTreeSet::from_iter(names.iter().map(|name| abbreviate(name, &names, cells, '~')));
+            prop_assert_eq!(shown.len(), names.len(), "{:?}", shown);
+            prop_assert!(shown.iter().all(|name| width(name) <= cells));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What new settings would delete or reset.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use raftdeck_control::{
+    cluster::{CALL_WITHIN, Target},
+    failure::Failure,
+    text::count_jobs,
+};
+use raftdeck_shared::{
+    client::Client,
+    cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
+    groups::GroupSet,
+    query::Query,
+    wire::ListRequest,
+};
+
+/// After this time, the warning comes without a count.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+const DAY: Duration = Duration::from_secs(86_400);
+
+pub(super) async fn warnings(
+    target: &Target,
+    old: &ClusterSettings,
+    new: &ClusterSettings,
+    groups: usize,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if keeps_fewer_jobs(old, new) {
+        warnings.push(match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
+            Ok(Ok(0)) => "retention falls; no finished job is beyond it yet".to_owned(),
+            Ok(Ok(jobs)) => format!("retention falls, which deletes about {} now", count_jobs(jobs)),
+            Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
+        });
+    }
+    let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);
+    if new_keys.keep_changes < old_keys.keep_changes || new_keys.keep_for_s < old_keys.keep_for_s {
+        warnings.push("the history of keys becomes shorter".to_owned());
+    }
+    let defaults = ClusterSettings::of(&ClusterFile::default(), old.retention_scope()).values();
+    let reset = old.differences(new).into_iter().filter(|change| defaults.get(&change.setting) == Some(&change.file));
+    warnings.extend(reset.map(|change| format!("{} returns to its default", change.setting)));
+    warnings
+}
+
+/// How many finished jobs are kept together, and for how long.
+#[derive(Clone, Copy)]
+struct Rule {
+    jobs: u64,
+    days: u32,
+}
+
+impl Rule {
+    fn general(settings: &JobSettings) -> Rule {
+        Rule { jobs: settings.keep_finished, days: settings.keep_finished_days }
+    }
+
+    fn of_queue(settings: &JobSettings, queue: &str) -> Rule {
+        let own = settings.queues.get(queue);
+        Rule {
+            jobs: own.and_then(|own| own.keep_finished).unwrap_or(settings.keep_finished),
+            days: own.and_then(|own| own.keep_finished_days).unwrap_or(settings.keep_finished_days),
+        }
+    }
+
+    fn is_below(self, other: Rule) -> bool {
+        self.jobs < other.jobs || self.days < other.days
+    }
+}
+
+fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
+    let joins_groups = old.retention_scope() == RetentionScope::Group && new.retention_scope() != RetentionScope::Group;
+    // Without a rule of its own, a queue competes with all others for their count.
+    let drops_rule = old.jobs.queues.keys().any(|queue| !new.jobs.queues.contains_key(queue));
+    let lowers_rule =
+        new.jobs.queues.keys().any(|queue| Rule::of_queue(&new.jobs, queue).is_below(Rule::of_queue(&old.jobs, queue)));
+    joins_groups || drops_rule || lowers_rule || Rule::general(&new.jobs).is_below(Rule::general(&old.jobs))
+}
+
+/// Counts the finished jobs that are beyond the settings. With a count for each group, it assumes that jobs are spread evenly.
+async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize) -> Result<u64, Failure> {
+    let client = target.client()?;
+    let in_groups = |rule: Rule, holders: GroupSet| match settings.retention_scope() {
+        RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(holders.iter().count() as u64), ..rule },
+        _ => rule,
+    };
+    let finished: Query = "state:finished".parse()?;
+    let own = settings.jobs.queues.keys().map(String::as_str);
+    let mut others = finished.clone();
+    if own.len() > 0 {
+        others = others.and(format!("!{}", Query::default().in_queues(own.clone())).parse()?);
+    }
+    let mut sum = excess(&client, others, in_groups(Rule::general(&settings.jobs), GroupSet::all(groups))).await?;
+    for queue in own {
+        let rule = in_groups(Rule::of_queue(&settings.jobs, queue), GroupSet::of_queue(queue, groups));
+        sum += excess(&client, finished.clone().in_queues([queue]), rule).await?;
+    }
+    Ok(sum)
+}
+
+async fn excess(client: &Client, query: Query, rule: Rule) -> Result<u64, Failure> {
+    let too_many = count(client, &query).await?.saturating_sub(rule.jobs);
+    let too_old = count(client, &query.older_than(DAY * rule.days)).await?;
+    Ok(too_many.max(too_old))
+}
+
+async fn count(client: &Client, query: &Query) -> Result<u64, Failure> {
+    let request = ListRequest { query: query.to_string(), summary: true, ..ListRequest::default() };
+    Ok(client.search(request, CALL_WITHIN, |_| ControlFlow::Continue(())).await?.summary.unwrap_or_default().jobs)
+}

@@ -1,0 +1,80 @@
+//! Every node finds its state database corrupt at its start, each in another place.
+
+use std::{fs, os::unix::fs::FileExt as _, time::Duration};
+
+use raftdeck_shared::{
+    ids::JobId,
+    wire::{NewJob, SnapshotRequest},
+};
+use raftdeck_test_support::cluster::Cluster;
+use tokio_rusqlite::rusqlite::Connection;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const JOBS: u64 = 100;
+
+fn payload(job: u64) -> String {
+    format!("{job:0200}")
+}
+
+/// A stopped cluster with compacted logs. The state of n1 lacks the last job.
+async fn stopped_cluster() -> Cluster {
+    let cluster = Cluster::start(3, "[handlers.later]\nexternal = true");
+    let client = cluster.client(None);
+    let job = |id| NewJob { handler: "later".into(), payload: payload(id).into(), ..NewJob::default() };
+    cluster.run("pause other");
+    for id in 1..JOBS {
+        client.submit(job(id), TIMEOUT).await.unwrap();
+    }
+    let last = cluster.wait_until_equal().await[0].last;
+    cluster.all_until("the state databases", |status| status.remembered >= last).await;
+    for place in 0..3 {
+        cluster.admin(place).snapshot(SnapshotRequest::default()).await.unwrap();
+    }
+    cluster.all_until("compacted logs", |status| status.first > 1).await;
+    cluster.run("kill n1");
+    client.submit(job(JOBS), TIMEOUT).await.unwrap();
+    cluster.run("down");
+    cluster
+}
+
+fn erase_leaves(cluster: &Cluster, node: &str, leaves: &[(&str, u32)]) {
+    let path = cluster.path(node).join("state.db");
+    let state = Connection::open(&path).unwrap();
+    let sql = "select pgoffset from dbstat where name = ? and pagetype = 'leaf' limit 1 offset ?";
+    let offsets: Vec<u32> = leaves.iter().map(|leaf| state.query_row(sql, *leaf, |row| row.get(0)).unwrap()).collect();
+    drop(state);
+    for offset in offsets {
+        fs::File::options().write(true).open(&path).unwrap().write_all_at(&[0; 4096], offset.into()).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_merge_brings_all_jobs_back() {
+    let cluster = stopped_cluster().await;
+    erase_leaves(&cluster, "n1", &[("workers", 0), ("live", 0), ("live", 2)]);
+    erase_leaves(&cluster, "n2", &[("paused", 0), ("live", 1), ("live", 2), ("live", 4)]);
+    erase_leaves(&cluster, "n3", &[("meta", 0), ("live", 0), ("live", 1)]);
+    for node in ["n2", "n3"] {
+        assert!(cluster.run(&format!("recover {node} --merge")).contains("merged and verified"));
+    }
+    assert!(cluster.run("recover n2 --merge").contains("nothing to merge"));
+    cluster.up();
+    cluster.all_until("all jobs", |status| status.live_jobs == JOBS && !status.damaged).await;
+    let client = cluster.client(None);
+    for id in 1..=JOBS {
+        assert_eq!(client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap().payload, payload(id));
+    }
+    assert!(cluster.wait_for_leader().await.queues.iter().any(|queue| queue.paused));
+    assert!(cluster.call(&["recover", "n2", "--merge"]).err.contains("in use"));
+}
+
+#[tokio::test]
+async fn a_state_with_missing_jobs_is_not_installed() {
+    let cluster = stopped_cluster().await;
+    for node in ["n1", "n2", "n3"] {
+        erase_leaves(&cluster, node, &[("live", 1)]);
+    }
+    for _ in 0..2 {
+        assert!(cluster.call(&["recover", "n2", "--merge"]).out.contains("cannot be merged"));
+    }
+}

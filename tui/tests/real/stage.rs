@@ -1,0 +1,178 @@
+//! The demonstrations of the guide to faults: by keys alone, on real nodes in slow motion, in a terminal of 80x24.
+
+use std::fs;
+
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{block_for, wanted},
+};
+
+use super::terminal::{Terminal, WITHIN, console};
+
+struct Stage {
+    terminal: Terminal,
+    _cluster: Cluster,
+}
+
+/// The nodes that the picture shows with a role.
+fn nodes_with(screen: &str, role: &str) -> Vec<String> {
+    (1..=9).map(|id| format!("n{id}")).filter(|name| screen.contains(&format!("{name} {role}"))).collect()
+}
+
+impl Stage {
+    fn open(name: &str, nodes: usize) -> Option<Stage> {
+        let terminal = Terminal::open(name, (80, 24))?;
+        let cluster = Cluster::slow_motion(nodes);
+        terminal.run(&console(&cluster, ""));
+        let stage = Stage { terminal, _cluster: cluster };
+        stage.until("all followers", |screen| nodes_with(screen, "follower").len() == nodes - 1);
+        Some(stage)
+    }
+
+    /// An election may need several terms of ten seconds each.
+    #[track_caller]
+    fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
+        block_for(what, 3 * WITHIN, || wanted(self.terminal.screen(), |screen| condition(screen)))
+    }
+
+    #[track_caller]
+    fn shows(&self, text: &str) -> String {
+        self.until(text, |screen| screen.contains(text))
+    }
+
+    /// Waits for a leader, and returns it with a follower.
+    #[track_caller]
+    fn leader_and_follower(&self) -> (String, String) {
+        let has_both = |screen: &str| ["LEADER", "follower"].iter().all(|role| !nodes_with(screen, role).is_empty());
+        let screen = self.until("a leader", has_both);
+        (nodes_with(&screen, "LEADER").remove(0), nodes_with(&screen, "follower").remove(0))
+    }
+
+    /// Selects a node, and presses a key.
+    fn on(&self, node: &str, key: &str) {
+        let steps = vec!["Down"; node[1..].parse::<usize>().unwrap() - 1];
+        self.terminal.keys(&[&["g"], &steps[..], &[key]].concat());
+    }
+
+    #[track_caller]
+    fn confirm(&self) {
+        let screen = self.shows("Do it");
+        match screen.split_once(" to continue:").and_then(|(before, _)| before.rsplit_once("type ")) {
+            Some((_, phrase)) => self.terminal.run(phrase),
+            None => self.terminal.keys(&["y"]),
+        }
+        self.until("the question to close", |screen| !screen.contains("Confirm"));
+    }
+
+    #[track_caller]
+    fn kill(&self, node: &str) {
+        self.on(node, "K");
+        self.confirm();
+        self.shows(&format!("{node} down"));
+    }
+
+    fn submit_to(&self, node: &str) {
+        self.on(node, "s");
+        self.terminal.keys(&["Enter"]);
+    }
+}
+
+#[test]
+fn the_leader_dies() {
+    let Some(stage) = Stage::open("leader-dies", 5) else { return };
+    let (old, _) = stage.leader_and_follower();
+    stage.kill(&old);
+    let (new, _) = stage.leader_and_follower();
+    stage.until("the votes", |screen| screen.matches(&format!("voted for {new}")).count() >= 2);
+    stage.submit_to(&new);
+    stage.shows("committed, on 4 of 5. Client was told: accepted");
+    stage.terminal.keys(&["E"]);
+    stage.shows("PAST slowly");
+    let end = stage.shows("‖ PAST");
+    assert!(end.contains(&format!("{new} wins T")), "{end}");
+}
+
+#[test]
+fn a_cut_off_leader_takes_a_job_and_loses_it() {
+    let Some(stage) = Stage::open("split-brain", 5) else { return };
+    let (old, follower) = stage.leader_and_follower();
+    stage.on(&follower, "Space");
+    stage.on(&old, "Space");
+    stage.terminal.keys(&["x"]);
+    stage.confirm();
+    stage.shows(&format!("{old} STALE"));
+    stage.submit_to(&old);
+    stage.shows("on 2 of 5, will be overwritten. Client was told: unknown");
+    stage.terminal.keys(&["H"]);
+    stage.shows("overwritten, never committed. Client was told: unknown");
+}
+
+#[test]
+fn the_quorum_is_lost_and_returns() {
+    let Some(stage) = Stage::open("no-quorum", 3) else { return };
+    let (old, follower) = stage.leader_and_follower();
+    stage.kill(&follower);
+    let (_, last) = stage.leader_and_follower();
+    stage.kill(&old);
+    stage.shows("quorum LOST");
+    stage.shows(&format!("{last} asks for pre-votes in vain"));
+    stage.submit_to(&last);
+    stage.shows("Client was told: refused");
+    stage.on(&old, "r");
+    stage.submit_to(&stage.leader_and_follower().0);
+    stage.shows("committed, on 2 of 3. Client was told: accepted");
+}
+
+#[test]
+fn a_node_with_a_stale_log_is_refused_votes() {
+    let Some(stage) = Stage::open("stale-log", 3) else { return };
+    let (old, stale) = stage.leader_and_follower();
+    stage.kill(&stale);
+    let (_, current) = stage.leader_and_follower();
+    stage.submit_to(&old);
+    stage.shows("committed, on 2 of 3");
+    stage.kill(&old);
+    // While the other node cannot send, it cannot win before the stale one has asked.
+    stage.on(&current, "X");
+    stage.terminal.keys(&["Enter"]);
+    stage.confirm();
+    stage.on(&stale, "r");
+    stage.shows(&format!("{current} refuses to vote for {stale}: the log of {stale} is behind its own"));
+    stage.terminal.keys(&["H"]);
+    assert_eq!(stage.leader_and_follower(), (current, stale));
+}
+
+#[test]
+fn a_one_way_cut_deposes_the_leader() {
+    let Some(stage) = Stage::open("one-way", 5) else { return };
+    let (old, _) = stage.leader_and_follower();
+    stage.on(&old, "X");
+    stage.terminal.keys(&["Enter"]);
+    stage.confirm();
+    stage.shows("cannot send");
+    stage.shows(&format!("one-way cut {old} -> "));
+    assert_ne!(stage.leader_and_follower().0, old);
+    stage.shows(&format!("{old} follower"));
+}
+
+#[test]
+fn typed_lines_run_as_a_scenario_on_real_and_on_simulated_nodes() {
+    let cluster = Cluster::with_options("--nodes 3 --enable-faults");
+    let file = cluster.path("typed.scn").display().to_string();
+    let lines = "cluster 3\nlead n1\nraftdeck submit echo '{\"to\": \"#1\"}' --queue typed\nexpect client 1 done\n\
+        submit echo again --node {follower}\nuntil client 2 refused\n  expect no leader\n\
+        let old = {leader}\nkill leader\nuntil leader not {old}\nrestart {old}\nuntil equal\n\
+        cut n1 / n2 / n3\nuntil no leader\nheal\nuntil a leader\n\
+        freeze {follower}\nlink n1 n2 --delay 5ms\nsubmit echo third\nheal\nuntil equal\n\
+        let lone = {follower}\ncut {lone} --for 1s\nsubmit echo fourth\nuntil equal\nexpect client 4 done\n";
+    fs::write(&file, lines).unwrap();
+    for output in [cluster.call(&["scenario", &file]), Cluster::call_elsewhere(&["sim", &file])] {
+        assert_eq!(output.code, 0, "{output:?}");
+        assert!(output.err.contains("line 7: \"expect no leader\" is not run, because it is indented"), "{output:?}");
+    }
+    assert!(cluster.run("job 1").contains("#1"));
+
+    fs::write(&file, "cluster 3\nkill n1\ndisk n2 --stall soon\n").unwrap();
+    let refused = cluster.call(&["scenario", &file]);
+    assert!(refused.err.contains("line 3: ") && refused.out.is_empty(), "{refused:?}");
+}

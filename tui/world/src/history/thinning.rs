@@ -1,0 +1,110 @@
+//! Chooses the facts that a full history drops: routine traffic first, and last what surrounds the moment that is shown.
+//!
+//! A status has the whole state of its node, so a stretch stays viewable with one status of each node every few seconds.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::wire::observation::What;
+
+use super::mark::Mark;
+use crate::world::fact::{Fact, NodeMsg, Slot};
+
+/// What is so close to a fault or an election belongs to it.
+const AROUND_TURN_MS: u64 = 2_000;
+
+/// What is so close to the moment that is shown belongs to it.
+pub(super) const AROUND_SHOWN_MS: u64 = 15_000;
+
+/// A thinned stretch keeps one status of each node in this time.
+const SPARSE_STATUS_MS: u64 = 5_000;
+
+/// In the order in which facts are dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Worth {
+    Routine,
+    WorkAroundTurn,
+    WorkAroundShown,
+    Sparse,
+    AroundTurn,
+    Event,
+    AroundShown,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate<'a> {
+    pub(super) at_ms: u64,
+    pub(super) fact: &'a Fact,
+    pub(super) mark: Mark,
+    pub(super) bytes: usize,
+}
+
+/// Says of each fact whether it is dropped to free so many bytes. Faults, elections, members and changes of a connection never are.
+pub(super) fn choose(facts: &[Candidate<'_>], shown_ms: Option<u64>, mut excess_bytes: usize) -> Vec<bool> {
+    let mut ranking = Ranking {
+        turns_ms: facts.iter().filter(|fact| fact.mark >= Mark::Turn).map(|fact| fact.at_ms).collect(),
+        shown_ms,
+        last_periods: BTreeMap::new(),
+    };
+    let mut ranked = Vec::from_iter(facts.iter().enumerate().filter_map(|(at, fact)| Some((ranking.worth(fact)?, at))));
+    ranked.sort_unstable();
+    let mut is_dropped = vec![false; facts.len()];
+    for (_, at) in ranked {
+        if excess_bytes == 0 {
+            break;
+        }
+        is_dropped[at] = true;
+        excess_bytes = excess_bytes.saturating_sub(facts[at].bytes);
+    }
+    is_dropped
+}
+
+struct Ranking {
+    turns_ms: Vec<u64>,
+    shown_ms: Option<u64>,
+    /// The period of each node's last status; `None` after its connection was lost.
+    last_periods: BTreeMap<Slot, Option<u64>>,
+}
+
+impl Ranking {
+    /// Takes the facts in their order. Returns `None` for one that has to stay.
+    fn worth(&mut self, candidate: &Candidate<'_>) -> Option<Worth> {
+        let Candidate { at_ms, fact, mark, .. } = *candidate;
+        let period = Some(at_ms / SPARSE_STATUS_MS);
+        let own = match fact {
+            _ if mark >= Mark::Turn => return None,
+            Fact::Member { .. } | Fact::Moved { .. } | Fact::Group(_) => return None,
+            Fact::Node(_, NodeMsg::Silent { .. } | NodeMsg::Heard) => return None,
+            Fact::Node(slot, NodeMsg::Snapshot(_)) => {
+                self.last_periods.insert(*slot, period);
+                return None;
+            }
+            Fact::Node(slot, NodeMsg::Retrying { .. }) if self.last_periods.insert(*slot, None) != Some(None) => {
+                return None;
+            }
+            Fact::Node(slot, NodeMsg::Status(_)) if self.last_periods.insert(*slot, period) != Some(period) => {
+                Worth::Sparse
+            }
+            Fact::Journal(_) => Worth::Sparse,
+            Fact::Submit(..) => Worth::Event,
+            _ if mark == Mark::Event => Worth::Event,
+            _ => Worth::Routine,
+        };
+        let next_turn = self.turns_ms.partition_point(|turn_ms| turn_ms.saturating_add(AROUND_TURN_MS) < at_ms);
+        let is_around_turn =
+            self.turns_ms.get(next_turn).is_some_and(|turn_ms| turn_ms.abs_diff(at_ms) <= AROUND_TURN_MS);
+        let is_around_shown = self.shown_ms.is_some_and(|shown_ms| shown_ms.abs_diff(at_ms) <= AROUND_SHOWN_MS);
+        let by_place = match (is_work(fact), is_around_shown, is_around_turn) {
+            (true, true, _) => Worth::WorkAroundShown,
+            (true, false, true) => Worth::WorkAroundTurn,
+            (false, true, _) => Worth::AroundShown,
+            (false, false, true) => Worth::AroundTurn,
+            (_, false, false) => Worth::Routine,
+        };
+        Some(own.max(by_place))
+    }
+}
+
+/// Whether a fact is one of the thousands that a load causes in a second.
+fn is_work(fact: &Fact) -> bool {
+    matches!(fact, Fact::Node(_, NodeMsg::Observed(o)) if matches!(o.what, Some(What::Appended(_) | What::Committed(_) | What::Job(_))))
+}

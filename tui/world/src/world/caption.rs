@@ -1,0 +1,230 @@
+//! One sentence that says what has just happened in Raft, and why. With names of two letters, each fits into 76 cells.
+
+use raftdeck_control::cluster::quorum::is_frozen;
+use raftdeck_shared::{
+    ids::{NodeId, Term},
+    wire::{Cause, Observation, Reason, Role, VoteCast, VoteRefusal, fault_spec::Fault, observation::What},
+};
+
+use super::{World, event_text, fault, node::Node, overview::Overview};
+use crate::style::theme::Tone;
+
+/// After this time, an event gives way to the state of the cluster.
+const NEWS_MS: u64 = 12_000;
+
+/// A node that is cut off asks for pre-votes all the time. That does not replace another sentence within this time.
+const READING_MS: u64 = 2_500;
+
+type Caption = (Tone, String);
+
+impl World {
+    pub fn caption(&self, overview: &Overview) -> Caption {
+        let now_ms = self.now.unix_ms;
+        let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_sign_ms(node));
+        let since_ms = now_ms.saturating_sub(NEWS_MS).max(down.map_or(0, last_sign_ms));
+        let recent = || self.events.rare().rev().take_while(|o| o.at_ms >= since_ms);
+        let is_read = |o: &Observation| now_ms.saturating_sub(o.at_ms) > READING_MS;
+        let unread = recent().take_while(|o| !is_read(o)).filter(|o| !is_of_pre_vote(o) && overview.leader.is_some());
+        // While pre-votes fail again and again, the reason says more than the next try.
+        let is_try = |o: &Observation| is_of_pre_vote(o) || self.explain(overview, o).is_none();
+        let refusals = recent().take_while(|o| is_try(o)).filter(|o| refuses_stale_log(o));
+        let mut by_rank = unread.chain(refusals).chain(recent());
+        by_rank.find_map(|o| self.explain(overview, o)).unwrap_or_else(|| self.state(overview))
+    }
+
+    /// Whether neither the console nor another node has a connection to a member.
+    pub fn is_down(&self, overview: &Overview, node: &Node) -> bool {
+        node.failed && !self.gone(node) && !node.id.is_some_and(|id| overview.up(id))
+    }
+
+    fn state(&self, overview: &Overview) -> Caption {
+        if self.live() == 0 {
+            return (Tone::Warn, "No node reports to this console.".into());
+        }
+        let reached = overview.network.strongest().len();
+        let needed = overview.network.voters.share(|_| true).needed();
+        let names = |fits: &dyn Fn(&Node) -> bool| {
+            Vec::from_iter(self.nodes.iter().filter(|node| fits(node)).map(|node| &*node.name)).join(" ")
+        };
+        let down = names(&|node| self.is_down(overview, node));
+        let down = if down.is_empty() { down } else { format!("Down: {down}. ") };
+        let stale = overview.stale.iter().find_map(|slot| self.node(*slot));
+        let leader = overview.leader.and_then(|slot| self.node(slot));
+        match (leader, stale) {
+            _ if self.live_statuses().all(|status| is_frozen(status)) => {
+                (Tone::Warn, "All nodes are frozen, and their timers stand still.".into())
+            }
+            _ if !overview.network.has_quorum() => {
+                (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
+            }
+            (Some(leader), _) if !down.is_empty() => {
+                (Tone::Warn, format!("{down}{} leads in {}, and still has a majority.", leader.name, overview.term))
+            }
+            (Some(leader), _) => {
+                let term = overview.term;
+                (
+                    Tone::Plain,
+                    format!(
+                        "{} leads in {term}. Its heartbeats restart the election timers of the others.",
+                        leader.name
+                    ),
+                )
+            }
+            (None, Some(stale)) => {
+                (Tone::Bad, format!("{} believes that it leads, but cannot commit without a majority.", stale.name))
+            }
+            (None, None) => (Tone::Warn, format!("{down}No leader sends heartbeats, so the election timers run down.")),
+        }
+    }
+
+    /// Returns `None` for what is not worth a sentence.
+    fn explain(&self, overview: &Overview, o: &Observation) -> Option<Caption> {
+        let node = self.name(NodeId(o.node));
+        Some(match o.what.as_ref()? {
+            What::RoleChanged(new) => self.explain_role(overview, o, new.role(), new.cause.unwrap_or_default())?,
+            What::VoteCast(vote) => self.explain_vote(overview, o, vote)?,
+            What::Discarded(old) => (
+                Tone::Bad,
+                format!("{node} overwrites its log from entry {} on: that part was never committed.", old.from),
+            ),
+            What::FaultStarted(started) => match fault::kind(started)? {
+                Fault::ElectionTimeout(_) | Fault::Kill(_) => return None,
+                Fault::Pause(_) => (Tone::Bad, format!("{node} is frozen. To the others it looks dead.")),
+                Fault::Cut(_) | Fault::OneWayCut(_) if overview.leader.is_none() => self.state(overview),
+                Fault::Cut(_) | Fault::OneWayCut(_) => {
+                    (Tone::Warn, "Messages are lost at the cut, but the leader still has a majority.".into())
+                }
+                _ => (Tone::Warn, event_text::text(o, &|id| self.name(id))),
+            },
+            What::FaultEnded(ended) if matches!(fault::kind(ended)?, Fault::ElectionTimeout(_)) => return None,
+            What::FaultEnded(_) if overview.leader.is_none() => self.state(overview),
+            What::FaultEnded(_) if self.faults() == (0, 0) => (Tone::Plain, "The last fault is healed.".into()),
+            What::NodeStarted(_) => {
+                (Tone::Plain, format!("{node} starts as a follower, with the log that is on its disk."))
+            }
+            What::MembershipChanged(_) if !overview.network.voters.outgoing.is_empty() => {
+                (Tone::Warn, "The members change: a commit needs a majority of the old and of the new.".into())
+            }
+            What::SnapshotInstalled(_) | What::TransferStarted(_) | What::DiskDamaged(_) | What::DiskRepaired(_) => {
+                (Tone::Plain, event_text::text(o, &|id| self.name(id)))
+            }
+            _ => return None,
+        })
+    }
+
+    fn explain_role(&self, overview: &Overview, o: &Observation, role: Role, cause: Cause) -> Option<Caption> {
+        let node = self.name(NodeId(o.node));
+        let other = self.name(NodeId(cause.node));
+        let term = Term(o.term);
+        let needed = overview.network.voters.share(|_| true).needed();
+        let text = match (role, cause.reason()) {
+            (Role::Leader, _) if overview.leader.is_none() => return Some(self.state(overview)),
+            (Role::Leader, _) => {
+                let voters = Vec::from_iter(self.votes(NodeId(o.node)).into_iter().map(|voter| self.name(voter)));
+                let of = if voters.len() == cause.votes as usize {
+                    format!(": {}", voters.join(" "))
+                } else {
+                    String::new()
+                };
+                let all = overview.network.voters.all().len();
+                return Some((
+                    Tone::Good,
+                    format!("{node} wins {term} with a majority, {} of {all} votes{of}.", cause.votes),
+                ));
+            }
+            (Role::PreCandidate, _) if !overview.network.can_lead(NodeId(o.node)) => {
+                let reached = overview.network.share_of(NodeId(o.node)).have;
+                format!("{node} asks for pre-votes in vain: it needs {needed}, and can get only {reached}.")
+            }
+            (Role::PreCandidate, Reason::LeaderGone) => {
+                format!("The process of {other} has ended, so {node} asks for pre-votes.")
+            }
+            (Role::PreCandidate, _) => {
+                format!("The timer of {node} ran out. It asks who would vote for it: a pre-vote.")
+            }
+            (Role::Candidate, Reason::Transfer) => {
+                format!("{other} hands over, so {node} begins {term} and asks for votes.")
+            }
+            (Role::Candidate, _) => {
+                format!("{node} won the pre-vote. It begins {term}, votes for itself, and asks for votes.")
+            }
+            (Role::Follower, Reason::MajoritySilent) => {
+                format!("{node} steps down, because no majority has answered it.")
+            }
+            (Role::Follower, Reason::HigherTerm) if let Some(winner) = self.checks.leaders.get(&term) => {
+                format!(
+                    "{} has won {term}. {node} learns of that newer term, and becomes a follower.",
+                    self.name(*winner)
+                )
+            }
+            (Role::Follower, Reason::HigherTerm) => {
+                format!("{node} learns of the newer term {term} from {other}, and becomes a follower.")
+            }
+            (Role::Follower | Role::Unspecified, _) => return None,
+        };
+        Some((Tone::Warn, text))
+    }
+
+    fn explain_vote(&self, overview: &Overview, o: &Observation, vote: &VoteCast) -> Option<Caption> {
+        let is_decided = self.checks.leaders.contains_key(&Term(vote.asked_term));
+        let node = self.name(NodeId(o.node));
+        let candidate = self.name(NodeId(vote.candidate));
+        let other = self.name(NodeId(vote.refused_for));
+        let why = match vote.refusal() {
+            VoteRefusal::None | VoteRefusal::AlreadyVoted | VoteRefusal::StaleTerm if vote.pre || is_decided => {
+                return None;
+            }
+            VoteRefusal::None => {
+                let needed = overview.network.voters.share(|_| true).needed();
+                let text = format!(
+                    "{node} votes for {candidate}, whose log is at least as new. {candidate} needs {needed} votes."
+                );
+                return Some((Tone::Good, text));
+            }
+            VoteRefusal::AlreadyVoted if vote.refused_for == o.node => "it is a candidate itself".to_owned(),
+            VoteRefusal::AlreadyVoted => format!("it has voted for {other} in {}", Term(vote.asked_term)),
+            VoteRefusal::LogBehind => format!("the log of {candidate} is behind its own"),
+            VoteRefusal::LeaderAlive if vote.refused_for == o.node => "it is the leader".to_owned(),
+            VoteRefusal::LeaderAlive => format!("it has just heard the leader {other}"),
+            VoteRefusal::StaleTerm => format!("it is in {} already", Term(o.term)),
+            VoteRefusal::Damaged => "its own disk has lost data".to_owned(),
+        };
+        Some((Tone::Warn, format!("{node} refuses to vote for {candidate}: {why}.")))
+    }
+
+    /// The votes that a node has counted in its last vote or pre-vote, beginning with its own.
+    pub fn votes(&self, candidate: NodeId) -> Vec<NodeId> {
+        let own = self.events.rare().rev().filter(|o| o.node == candidate.0);
+        let mut voters = Vec::new();
+        for o in own.take_while(|o| !matches!(o.new_role(), Some(Role::Candidate | Role::PreCandidate))) {
+            match &o.what {
+                // Later votes were not needed.
+                Some(What::RoleChanged(_)) => voters.clear(),
+                Some(What::VoteReceived(vote)) if vote.refusal() == VoteRefusal::None => voters.push(vote),
+                _ => {}
+            }
+        }
+        let status = self.by_id(candidate).and_then(Node::last_status);
+        let is_pre_vote = status.is_some_and(|status| status.role() == Role::PreCandidate);
+        let mut counted = vec![candidate];
+        for vote in voters.iter().rev().filter(|vote| vote.pre == is_pre_vote) {
+            if !counted.contains(&NodeId(vote.voter)) {
+                counted.push(NodeId(vote.voter));
+            }
+        }
+        counted
+    }
+}
+
+fn is_of_pre_vote(o: &Observation) -> bool {
+    o.new_role() == Some(Role::PreCandidate) || matches!(&o.what, Some(What::VoteCast(vote)) if vote.pre)
+}
+
+fn refuses_stale_log(o: &Observation) -> bool {
+    matches!(&o.what, Some(What::VoteCast(vote)) if vote.refusal() == VoteRefusal::LogBehind)
+}
+
+/// When a node last reported anything.
+fn last_sign_ms(node: &Node) -> u64 {
+    node.last_status().map_or(0, |status| status.at_ms).max(node.seen_at_ms)
+}
