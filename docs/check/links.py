@@ -1,4 +1,4 @@
-"""Checks the relative links of all pages, the pages that other files name, and that the indexes are complete."""
+"""Checks the relative links of all pages, the pages that other files name, and that the index is complete."""
 
 import posixpath
 import re
@@ -9,7 +9,7 @@ from functools import cache
 import pages
 import repository
 
-INDEXES = ("README.md", "docs/README.md")
+INDEX = "docs/README.md"
 LINK = re.compile(r'\]\(([^ )]+)(?: "[^"]*")?\)')
 MENTION = re.compile(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?")
 
@@ -43,8 +43,7 @@ def check() -> Iterator[str]:
         yield from (f"{path}: there is no {target}" for target in sorted(named) if not exists(target))
 
     manual = [path for path in repository.files() if path.startswith("docs/")]
-    for index in INDEXES:
-        lacking = [path for path in manual if path.endswith(".md") and path not in {index, *linked[index]}]
-        yield from (f"{index}: has no link to {path}" for path in lacking)
+    lacking = [path for path in manual if path.endswith(".md") and path not in {INDEX, *linked[INDEX]}]
+    yield from (f"{INDEX}: has no link to {path}" for path in lacking)
     shown = set().union(*linked.values())
     yield from (f"{path}: no page shows it" for path in manual if path.endswith(".svg") and path not in shown)
