@@ -20,10 +20,10 @@ import blocks
 import pages
 import repository
 from blocks import Block, Step
-from programs import TIMING, Failure, Programs, free_etcd_ports
+from programs import Failure, Programs, free_etcd_ports
 
 PAGES_AT_A_TIME = 3
-PAGE_WITHIN_S = 120
+PAGE_WITHIN_S = 600
 
 # The pages have the usual ports of etcd, which may be in use.
 ETCD_PORTS = ("2379", "2389", "2399")
@@ -35,8 +35,8 @@ COPIED = ("config", "docs/pictures")
 BEFORE_COMMAND = "--- command"
 BEFORE_OUTPUT = "--- output"
 
-# Repeats a command for up to a minute, until its output matches. Prints only the last output.
-REPEAT = """deadline=$((SECONDS + 60))
+# Repeats a command for up to two minutes, until its output matches. Prints only the last output.
+REPEAT = """deadline=$((SECONDS + 120))
 until output=$({{ {command}
 }} 2>&1); grep -qE {pattern} <<<"$output"; do
     ((SECONDS < deadline)) || {{ echo "$output"; exit 1; }}
@@ -96,7 +96,7 @@ def run(programs: Programs, home: Path, commands: list[str]) -> tuple[str | None
         shell = subprocess.Popen(
             ["bash", "-c", script(commands)],
             cwd=home,
-            env=programs.environment(home) | TIMING,
+            env=programs.environment(home),
             stdin=subprocess.DEVNULL,
             stdout=transcript,
             stderr=transcript,

@@ -16,10 +16,11 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-WITHIN_S = 30
+WITHIN_S = 120
 PAUSE_S = 0.1
 
 # The timing of the tests: see node/test-support/src/cluster.rs.
+# Unoptimized nodes on a busy machine would miss the default timeouts.
 TIMING = {
     "RAFTDECK_TIMING_TICK_MS": "50",
     "RAFTDECK_TIMING_HEARTBEAT_MS": "200",
@@ -41,11 +42,13 @@ class Failure(Exception):
 @dataclass(frozen=True)
 class Programs:
     folder: Path
+    has_default_timing: bool = False
 
     def environment(self, home: Path) -> dict[str, str]:
         # The pages use the Python that runs the check, with its packages.
         path = f"{self.folder}:{Path(sys.executable).parent}:{os.environ['PATH']}"
-        return {"PATH": path, "HOME": str(home), "LC_ALL": "C.UTF-8"}
+        timing = {} if self.has_default_timing else TIMING
+        return {"PATH": path, "HOME": str(home), "LC_ALL": "C.UTF-8", **timing}
 
     def run(self, home: Path, *command: str, may_fail: bool = False) -> str:
         """Runs a command in a folder, and returns its stdout and stderr."""
@@ -58,6 +61,9 @@ class Programs:
                 capture_output=True,
                 text=True,
                 timeout=WITHIN_S,
+                # Linux divides CPU time among sessions first (autogroups). In the caller's session, the nodes
+                # would have to split one share with all tests that run beside this check.
+                start_new_session=True,
             )
         except subprocess.TimeoutExpired as expired:
             raise Failure(f"`{' '.join(command)}` has not ended after {WITHIN_S} s") from expired

@@ -66,7 +66,7 @@ def draw(screen: str) -> str:
 
 
 def main() -> None:
-    with opened(Programs(Path(sys.argv[1]).resolve())) as terminal:
+    with opened(Programs(Path(sys.argv[1]).resolve(), has_default_timing=True)) as terminal:
         # A capture lacks the bar with the tabs, unless it is of a second session that shows the first.
         attach = shlex.join(["env", "-u", "TMUX", "tmux", "-S", str(terminal.socket), "attach", "-t", SESSION])
         terminal.tmux("new-session", "-d", "-s", "camera", "-x", str(COLUMNS), "-y", str(ROWS + 1), attach)
