@@ -14,35 +14,47 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from typing import NoReturn
 
-from comparison import clusters, loads, machine, page, scripts, tools
-from comparison.plan import BEFORE, PEERS, RAFTDECK, Part, Plan
+from comparison import clusters, loads, machine, page, payloads, scripts, tools
+from comparison.plan import BEFORE, CONTENTS, PAYLOAD_BYTES_MAX, PEERS, RAFTDECK, Part, Plan
 from comparison.tools import Failure
 
 # The parts that need RabbitMQ or NATS come first, so that these do not idle beside the others.
 PARTS = {
-    "submits": Part(loads.submits, loads.throughput_report, has_brokers=True),
-    "jobs": Part(loads.jobs, loads.throughput_report, has_brokers=True),
-    "latency": Part(loads.latency, loads.latency_report, has_brokers=True),
+    "submits": Part(loads.submits, loads.throughput_report, has_brokers=True, uses_generator=True),
+    "jobs": Part(loads.jobs, loads.throughput_report, has_brokers=True, uses_generator=True),
+    "payloads": Part(payloads.measure, payloads.report, has_brokers=True, uses_generator=True),
+    "latency": Part(loads.latency, loads.latency_report, has_brokers=True, uses_generator=True),
     "celery": Part(scripts.celery, page.plain_report, has_brokers=True, rounds_max=3),
-    "keys": Part(loads.keys, loads.throughput_report),
-    "groups": Part(loads.groups, loads.groups_report),
+    "library": Part(scripts.library, page.plain_report),
+    "keys": Part(loads.keys, loads.throughput_report, uses_generator=True),
+    "groups": Part(loads.groups, loads.groups_report, uses_generator=True),
     "failover": Part(scripts.failover, page.plain_report),
     "memory": Part(scripts.memory, page.plain_report, rounds_max=1),
     "console": Part(scripts.console, page.plain_report, rounds_max=1),
     "store": Part(scripts.store, page.plain_report, rounds_max=1),
-    "soak": Part(loads.soak, page.plain_report, rounds_max=1),
+    "soak": Part(loads.soak, page.plain_report, rounds_max=1, uses_generator=True),
 }
 SECONDS = 1.5
 QUICK_SOAK_MINUTES = 0.1
 
 
-def parse() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
+class Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        """Prints one line, without the usage."""
+        self.exit(2, f"{self.prog}: error: {message}\n")
+
+
+def parse(words: list[str] | None = None) -> argparse.Namespace:
+    parser = Parser(description=__doc__)
     add = parser.add_argument
     add("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all but soak)")
     add("--rounds", type=int, default=5, help="report the medians of so many rounds (default: 5)")
     add("--seconds", type=float, default=SECONDS, help=f"set the length of a window (default: {SECONDS})")
+    add("--payload", metavar="BYTES", help="set the size of a payload (default: 200); implies --print")
+    add("--content", metavar="|".join(CONTENTS), help="set its content (default: random); implies --print")
+    add("--profile", metavar="NAME", help="name the build in RAFTDECK_BIN for the captions (default: by its folder)")
     add("--soak-minutes", type=float, default=20, help="set the length of the soak (default: 20)")
     add("--print", action="store_true", help="print the tables, and leave the page as it is")
     add("--before", type=Path, metavar="FOLDER", help="also measure these programs of Raftdeck, in print only")
@@ -51,7 +63,7 @@ def parse() -> argparse.Namespace:
     once = f"run one load on Raftdeck alone, and print the process ids for a profiler: {', '.join(loads.LOADS)}"
     add("--once", choices=loads.LOADS, metavar="LOAD", help=once)
     add("--dir", type=Path, default=tools.TARGET, help="keep the data below this folder (default: target/compare)")
-    options = parser.parse_args()
+    options = parser.parse_args(words)
     for name in options.parts:
         if name not in PARTS:
             parser.error(f"expected one of {', '.join(PARTS)} for PART, got {name}")
@@ -63,7 +75,30 @@ def parse() -> argparse.Namespace:
     if options.quick:
         options.rounds = 1
         options.soak_minutes = QUICK_SOAK_MINUTES
+    has_payload = options.payload is not None or options.content is not None
+    possible = [name for name, part in PARTS.items() if part.uses_generator or not has_payload]
+    for name in options.parts:
+        if name not in possible:
+            parser.error(f"expected one of {', '.join(possible)} with --payload or --content, got {name}")
+    if not options.parts and not options.once:
+        options.parts = [name for name in possible if name != "soak"]
+    if has_payload:
+        parse_payload(parser, options)
+        options.print = True
     return options
+
+
+def parse_payload(parser: Parser, options: argparse.Namespace) -> None:
+    if options.content not in (None, *CONTENTS):
+        parser.error(f"expected {' or '.join(CONTENTS)} for --content, got {options.content}")
+    if options.payload is None:
+        return
+    # Unless a content is given, the part `payloads` also sends JSON, which needs more room.
+    content = CONTENTS[options.content or ("json" if "payloads" in options.parts else "random")]
+    if not options.payload.isdecimal() or not content.bytes_min <= int(options.payload) <= PAYLOAD_BYTES_MAX:
+        limits = f"{content.bytes_min} to {PAYLOAD_BYTES_MAX} bytes"
+        parser.error(f"expected {limits} for --payload with {content.title} content, got {options.payload}")
+    options.payload = int(options.payload)
 
 
 def run_part(name: str, plan: Plan, rounds: int, writes_page: bool) -> None:
@@ -81,20 +116,28 @@ def run_part(name: str, plan: Plan, rounds: int, writes_page: bool) -> None:
     print(f"## {name}\n\n{part.report(results).text}\n", flush=True)
     if writes_page:
         results = results.without(BEFORE)
-        versions = ", ".join(plan.version(system) for system in results.systems())
         basis = f"Medians of {rounds} rounds" if rounds > 1 else "One run"
-        page.write(name, part.report(results), f"{basis}: {versions}; {machine.describe(plan.data)}.")
+        if plan.seconds != SECONDS:
+            basis += f" with `--seconds {plan.seconds:g}`"
+        caption = page.caption(basis, map(plan.version, results.systems()), machine.describe(plan.data))
+        page.write(name, part.report(results), caption)
 
 
 def main() -> None:
     options = parse()
-    names = [name for name in PARTS if name in options.parts] or [name for name in PARTS if name != "soak"]
+    names = [name for name in PARTS if name in options.parts]
     writes_page = not (options.print or options.quick or options.once) and set(options.peers) == set(PEERS)
+    given = os.environ.get("RAFTDECK_BIN")
+    if options.profile and not given:
+        raise Failure("expected RAFTDECK_BIN with --profile, which names its build")
+    profile = options.profile or tools.profile(given)
     if writes_page:
+        if not profile:
+            raise Failure(f"expected --profile or --print, because the name of {given} does not tell its build")
         for name in names:
             page.split(page.PAGE.read_text(), name)
-    needs_store = "store" in names and not options.once
-    builds = {RAFTDECK: tools.programs(os.environ.get("RAFTDECK_BIN"), needs_store)}
+    needs_store = "store" in names
+    builds = {RAFTDECK: tools.programs(given, needs_store)}
     if options.before:
         builds[BEFORE] = tools.programs(options.before, needs_store)
     files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -102,7 +145,18 @@ def main() -> None:
     data = options.dir.resolve()
     data.mkdir(parents=True, exist_ok=True)
     with clusters.Brokers(data) as brokers:
-        plan = Plan(builds, options.peers, brokers, data, options.seconds, options.soak_minutes, options.quick)
+        plan = Plan(
+            builds,
+            options.peers,
+            brokers,
+            data,
+            options.seconds,
+            options.soak_minutes,
+            options.quick,
+            payload_bytes=options.payload,
+            content=options.content,
+            profile=profile,
+        )
         if options.once:
             print(loads.once(plan, loads.LOADS[options.once]))
         else:

@@ -27,6 +27,11 @@ HOST = "127.0.0.1"
 NODES = ("n1", "n2", "n3")
 START_TIMEOUT_S = 180
 POLL_PAUSE_S = 0.1
+CLUSTER_ID = "compare"
+CLUSTER_FILE = "cluster.toml"
+
+# NATS drops a connection for which more bytes wait. Its default holds only 64 of the largest payloads.
+NATS_PENDING_BYTES_MAX = 512 << 20
 
 # They are below the ports that Linux gives to outgoing connections, so that none is taken before its node listens.
 PORTS = range(23000, 24000)
@@ -134,16 +139,21 @@ def http(port: int, path: str, body: bytes | None = None) -> Any:
         return json.load(reply)
 
 
-def raftdeck(programs: Path, groups: int, cluster: Cluster) -> None:
+def raftdeck(programs: Path, groups: int, cluster: Cluster, has_tls: bool = False) -> None:
     cluster.ports = {"raftdeck": free_ports(), "etcd": free_ports()}
     ports = {"api": cluster.ports["raftdeck"], "etcd": cluster.ports["etcd"], "peer": free_ports()}
     # The nodes run no jobs themselves.
-    lines = ['cluster_id = "compare"', "executor.concurrency = 0"]
+    lines = [f'cluster_id = "{CLUSTER_ID}"', "executor.concurrency = 0"]
+    if has_tls:
+        # Only the certificates of `init` are used, so that all other settings are the same as without TLS.
+        hosts = [HOST] * len(NODES)
+        tools.run(programs / "raftdeck", "init", *hosts, "--name", CLUSTER_ID, "--output", cluster.folder / "init")
+        lines.append('tls.certificates = "init/certs"')
     if groups > 1:
         lines += [f"groups.count = {groups}", f"groups.replicas = {len(NODES)}"]
     for number, name in enumerate(NODES, 1):
         lines += ["[[nodes]]", f"id = {number}", *(f'{kind} = "{HOST}:{ports[kind][name]}"' for kind in ports)]
-    file = cluster.folder / "cluster.toml"
+    file = cluster.folder / CLUSTER_FILE
     file.write_text("\n".join(lines))
     for name in NODES:
         cluster.spawn(name, programs / "raftdeck-node", "--cluster", file, "--node", name, "--data", name)
@@ -188,6 +198,7 @@ def nats(cluster: Cluster) -> None:
             "server_name": name,
             "listen": f"{HOST}:{ports[name]}",
             "http": f"{HOST}:{monitors[name]}",
+            "max_pending": NATS_PENDING_BYTES_MAX,
             "jetstream": {"store_dir": name, "sync_interval": "always"},
             "cluster": {"name": "compare", "listen": f"{HOST}:{peers[name]}", "routes": routes},
         }

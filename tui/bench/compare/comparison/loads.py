@@ -15,7 +15,7 @@ from statistics import mean, median
 from . import charts, machine, page, tools
 from .clusters import NODES, Cluster
 from .page import Figures, Report, Results
-from .plan import ETCD, NATS, RABBITMQ, RAFTDECK, Plan
+from .plan import DEFAULT_CONTENT, DEFAULT_PAYLOAD_BYTES, ETCD, NATS, RABBITMQ, RAFTDECK, Plan
 from .tools import Failure
 
 # The generator may take so much longer than its windows: to connect, and to drain an overload.
@@ -24,6 +24,11 @@ OTHER_CORES_MAX = 0.3
 SOAK_PERIODS = 4
 SOAK_SAMPLES_PER_PERIOD = 30
 SLOTS = 4096
+
+# Replies to large payloads come in a few bursts a second, so these loads need more time to settle and to average out.
+LARGE_PAYLOAD_BYTES = 64 << 10
+LARGE_WARM_UP_S = 1
+LARGE_WINDOW_FACTOR = 2
 
 RATE = "a second"
 P50 = "p50, ms"
@@ -35,7 +40,7 @@ WRITTEN = "KiB written each"
 MEMORY = "memory, MiB"
 DISK = "disk, MiB"
 OTHERS = "cores of other work"
-COLUMNS = [RATE, P50, P99, CPU, GENERATOR_CPU, WRITTEN]
+COLUMNS = [RATE, P50, P99, CPU, WRITTEN]
 
 
 @dataclass(frozen=True)
@@ -74,7 +79,11 @@ def queue_names(prefix: str, groups: int) -> list[str]:
     return [next(name for name in names if zlib.crc32(name.encode()) % SLOTS % holders == at) for at in range(holders)]
 
 
-def generate(cluster: Cluster, load: Load, seconds: float, windows: int = 1) -> Iterator[Figures]:
+def has_large_payloads(plan: Plan) -> bool:
+    return (plan.payload_bytes or DEFAULT_PAYLOAD_BYTES) >= LARGE_PAYLOAD_BYTES
+
+
+def generate(plan: Plan, cluster: Cluster, load: Load, seconds: float, windows: int = 1) -> Iterator[Figures]:
     """Runs the load generator, and yields the figures of each window when it ends."""
     protocol = "etcd" if load in KEYS.values() else next(name for name in cluster.ports if name != "etcd")
     options = {
@@ -85,7 +94,9 @@ def generate(cluster: Cluster, load: Load, seconds: float, windows: int = 1) -> 
         "clients": load.clients,
         "in-flight": load.in_flight,
         "rate": load.rate,
-        "warm-up": load.warm_up_s,
+        "payload": plan.payload_bytes or DEFAULT_PAYLOAD_BYTES,
+        "content": plan.content or DEFAULT_CONTENT,
+        "warm-up": LARGE_WARM_UP_S if has_large_payloads(plan) else load.warm_up_s,
         "seconds": seconds,
         "windows": windows,
     }
@@ -125,12 +136,13 @@ def window_figures(window: dict[str, float], before: machine.Counters, after: ma
 
 
 def side_by_side(plan: Plan, results: Results, loads: Sequence[Load], *peers: str) -> None:
+    seconds = plan.seconds * LARGE_WINDOW_FACTOR if has_large_payloads(plan) else plan.seconds
     for system in plan.systems(*peers):
         with plan.cluster(system, loads[0].groups) as cluster:
             for load in loads:
-                [figures] = generate(cluster, load, plan.seconds)
+                [figures] = generate(plan, cluster, load, seconds)
                 if not figures[RATE]:
-                    raise Failure(f"{load.title}: expected replies of {system} within {plan.seconds:g} s, got none")
+                    raise Failure(f"{load.title}: expected replies of {system} within {seconds:g} s, got none")
                 if figures[OTHERS] > OTHER_CORES_MAX:
                     print(f"{load.title}, {system}: other work took {figures[OTHERS]:.1f} cores", file=sys.stderr)
                 if load.workload == "reads":
@@ -166,7 +178,7 @@ def soak(plan: Plan, results: Results) -> None:
     for system in plan.systems():
         samples = []
         with plan.cluster(system) as cluster:
-            for figures in generate(cluster, ONE_GROUP, 60 * minutes / size, SOAK_PERIODS * size):
+            for figures in generate(plan, cluster, ONE_GROUP, 60 * minutes / size, SOAK_PERIODS * size):
                 figures[MEMORY] = max(map(machine.memory_mib, cluster.pids()))
                 figures[DISK] = max(machine.disk_mib(cluster.folder / name) for name in NODES)
                 samples.append(figures)
@@ -188,7 +200,7 @@ def once(plan: Plan, load: Load) -> str:
             leader = cluster.processes[cluster.leader].pid
             pids = ",".join(map(str, cluster.pids()))
             print(f"leader {leader} nodes {pids} folder {cluster.folder}", flush=True)
-            [figures] = generate(cluster, load, plan.seconds)
+            [figures] = generate(plan, cluster, load, plan.seconds)
             results.add(load.title, system, figures)
     return page.medians(results)
 

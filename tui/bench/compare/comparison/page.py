@@ -89,6 +89,15 @@ def split(text: str, part: str) -> tuple[str, str]:
     return before + begin, end + rest.partition(end)[2]
 
 
+def caption(basis: str, versions: Iterable[str], machine: str, page: Path = PAGE) -> str:
+    """Returns a caption. It names the machine only if that is not the one in the page's introduction."""
+    introduction = page.read_text().partition("\n## ")[0]
+    facts = list(versions)
+    if f" {machine}." not in introduction:
+        facts.append(machine)
+    return f"{basis}: {'; '.join(facts)}."
+
+
 def write(part: str, report: Report, caption: str, page: Path = PAGE) -> None:
     before, after = split(page.read_text(), part)
     blocks = [report.text, caption]

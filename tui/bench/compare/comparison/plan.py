@@ -1,5 +1,6 @@
 """The systems of a comparison, and its parts."""
 
+import re
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
@@ -16,6 +17,20 @@ RABBITMQ = "RabbitMQ"
 NATS = "NATS"
 PEERS = [name.lower() for name in (ETCD, RABBITMQ, NATS)]
 
+DEFAULT_PAYLOAD_BYTES = 200
+DEFAULT_CONTENT = "random"
+
+
+@dataclass(frozen=True)
+class Content:
+    title: str
+    bytes_min: int
+
+
+# These limits are those of `src/payloads.rs`.
+CONTENTS = {"random": Content("random", 16), "json": Content("JSON", 128)}
+PAYLOAD_BYTES_MAX = 1 << 20
+
 
 @dataclass
 class Plan:
@@ -26,6 +41,11 @@ class Plan:
     seconds: float
     soak_minutes: float
     is_quick: bool
+    # Without these, the part `payloads` takes all its sizes and contents, and the other parts take the defaults.
+    payload_bytes: int | None = None
+    content: str | None = None
+    # Captions give this name to Raftdeck's build.
+    profile: str | None = None
     # Every other round reverses the order of the systems, so that a drift of the machine favours none.
     is_reversed: bool = False
 
@@ -43,7 +63,10 @@ class Plan:
 
     def version(self, system: str) -> str:
         if system in self.builds:
-            return tools.run(self.builds[system] / "raftdeck-node", "--version").strip()
+            version = tools.run(self.builds[system] / "raftdeck-node", "--version").strip()
+            # The manual may name no earlier release, so the commit replaces the number.
+            version = re.sub(r"\S+ \((.+)\)", r"at \1", version)
+            return f"{version}, `{self.profile}` build"
         if system == ETCD:
             return f"{system} {tools.run(tools.etcd(), '--version').split()[2]}"
         if system == NATS:
@@ -58,4 +81,6 @@ class Part:
     measure: Callable[[Plan, Results], None]
     report: Callable[[Results], Report]
     has_brokers: bool = False
+    # Only the load generator takes `--payload` and `--content`.
+    uses_generator: bool = False
     rounds_max: int | None = None

@@ -1,16 +1,25 @@
 """The parts that call other benchmarks of this repository, and read their output."""
 
 import json
+import math
 import re
 import sys
 import tempfile
 from collections.abc import Sequence
+from functools import partial
 
-from . import tools
+from . import clusters, tools
 from .machine import MIB
 from .page import Figures, Results
 from .plan import RABBITMQ, Plan
 from .tools import Failure, Word
+
+# These are the cases of the store's `load.py`.
+STORE_CASES = {
+    "A1": "6 servers, 4 shards, 3 replicas",
+    "A2": "10 servers, 4 shards, 7 replicas",
+    "A3": "10 servers, 6 shards, 8 replicas",
+}
 
 
 def run(plan: Plan, *command: Word) -> str:
@@ -28,6 +37,25 @@ def read(output: str, pattern: str, columns: Sequence[str]) -> dict[str, Figures
         name: {column: float(number.replace(",", "")) for column, number in zip(columns, numbers, strict=True)}
         for name, *numbers in lines
     }
+
+
+def library(plan: Plan, results: Results) -> None:
+    """`raftdeck bench` uses the Rust library, and so its sessions. It takes only whole seconds."""
+    for system in plan.systems():
+        programs = plan.builds[system]
+        figures = {}
+        for name, workload in {"submits": "w1", "jobs": "w3"}.items():
+            options = ["--json", "--workload", workload, "--seconds", str(math.ceil(plan.seconds))]
+            with clusters.started(plan.data, partial(clusters.raftdeck, programs, 1, has_tls=True)) as cluster:
+                file = cluster.folder / clusters.CLUSTER_FILE
+                report = json.loads(tools.run(programs / "raftdeck", "bench", "--cluster", file, *options))
+                if report["errors"]:
+                    raise Failure(f"library: expected no errors, got {report['errors']}: {report['last_error']}")
+                if not report["rate"]:
+                    raise Failure(f"library: expected {name} of {system} within {report['seconds']:g} s, got none")
+            figures[f"{name} a second"] = report["rate"]
+            figures[f"p99 of {name}, ms"] = report["p99_us"] / 1000
+        results.add("Rust library, TLS and sessions", system, figures)
 
 
 def failover(plan: Plan, results: Results) -> None:
@@ -78,6 +106,7 @@ def store(plan: Plan, results: Results) -> None:
         output = run(plan, sys.executable, "node/examples/sharded_store/load.py", plan.builds[system], *options)
         cases = read(output, r"(A\d): # writes/s, # reads/s", ["writes a second", "reads a second"])
         pattern = r"(A4): \d+ rows at #/s, .* next write after # s, repaired after # s"
-        cases |= read(output, pattern, ["rows loaded a second", "next write, s", "repaired, s"])
+        # A4 has the same layout as A1, so they share a row.
+        cases["A1"] |= read(output, pattern, ["rows loaded a second", "next write, s", "repaired, s"])["A4"]
         for case, figures in cases.items():
-            results.add(case, system, figures)
+            results.add(STORE_CASES[case], system, figures)

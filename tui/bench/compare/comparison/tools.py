@@ -50,6 +50,12 @@ def programs(given: Word | None, needs_store: bool) -> Path:
     return folder
 
 
+def profile(given: Word | None) -> str | None:
+    """Returns the profile of these programs, if their folder has the name that Cargo gave it."""
+    name = Path(given).resolve().name if given else "dist"
+    return name if name in ("dist", "release", "debug") else None
+
+
 @cache
 def loadgen() -> Path:
     run("cargo", "build", "--release", "--locked", "--manifest-path", CRATE / "Cargo.toml", "--target-dir", TARGET)

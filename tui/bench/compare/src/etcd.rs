@@ -69,7 +69,7 @@ pub async fn run(options: &Options) -> Result<()> {
 
 /// Each client reads one key at a time, linearizably.
 async fn reads(readers: Vec<Client>, options: &Options) -> Result<()> {
-    let meter = Meter::new();
+    let meter = Meter::new(options);
     let mut clients = Clients::new();
     for mut writer in readers.iter().cloned() {
         let meter = meter.clone();
@@ -102,7 +102,7 @@ async fn reads(readers: Vec<Client>, options: &Options) -> Result<()> {
 
 /// Each client watches the same key on its own stream, while one writer changes it. An operation is one delivered event.
 async fn watch(watchers: Vec<Client>, options: &Options) -> Result<()> {
-    let meter = Meter::new();
+    let meter = Meter::new(options);
     let room = Rc::new(Semaphore::new(PUTS_AHEAD_MAX * watchers.len()));
     let mut clients = Clients::new();
     for watcher in &watchers {

@@ -6,6 +6,7 @@
 mod etcd;
 mod meter;
 mod nats;
+mod payloads;
 mod rabbitmq;
 mod raftdeck;
 mod workloads;
@@ -14,6 +15,8 @@ use std::{iter, time::Duration};
 
 use anyhow::{Result, bail, ensure};
 use tokio::task::LocalSet;
+
+use crate::payloads::Content;
 
 /// Clients share at most so many connections.
 const CONNECTIONS_MAX: usize = 16;
@@ -29,6 +32,8 @@ struct Options {
     in_flight: usize,
     /// Submits a second, for the workload `rate`.
     rate: u32,
+    payload_bytes: usize,
+    content: Content,
     warm_up: Duration,
     window: Duration,
     windows: usize,
@@ -47,6 +52,8 @@ impl Options {
             clients: arguments.value_from_str("--clients")?,
             in_flight: arguments.value_from_str("--in-flight")?,
             rate: arguments.value_from_str("--rate")?,
+            payload_bytes: arguments.value_from_str("--payload")?,
+            content: arguments.value_from_str("--content")?,
             warm_up: arguments.value_from_fn("--warm-up", seconds)?,
             window: arguments.value_from_fn("--seconds", seconds)?,
             windows: arguments.value_from_str("--windows")?,
@@ -54,6 +61,14 @@ impl Options {
         let rest = arguments.finish();
         ensure!(rest.is_empty(), "unexpected arguments: {rest:?}");
         ensure!(options.clients > 0, "expected at least 1 for --clients, got 0");
+        let sizes = options.content.sizes();
+        let bytes = options.payload_bytes;
+        ensure!(
+            sizes.contains(&bytes),
+            "expected {} to {} bytes for --payload, got {bytes}",
+            sizes.start(),
+            sizes.end()
+        );
         Ok(options)
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    process,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -10,9 +11,8 @@ use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
 use tokio::{task::JoinSet, time::timeout};
 
-use crate::Options;
+use crate::{Options, payloads::Payloads};
 
-const PAYLOAD_BYTES: usize = 200;
 const LATENCY_US_MAX: u64 = 3_600_000_000;
 
 pub type Clients = JoinSet<Result<()>>;
@@ -21,26 +21,22 @@ pub struct Meter {
     epoch: Instant,
     window_start: Cell<Instant>,
     latencies_us: RefCell<Histogram<u64>>,
+    payloads: RefCell<Payloads>,
 }
 
 impl Meter {
-    pub fn new() -> Rc<Meter> {
+    pub fn new(options: &Options) -> Rc<Meter> {
+        // With this seed, successive loads on one cluster send different payloads.
+        let seed = process::id().into();
+        let payloads = RefCell::new(Payloads::new(options.content, options.payload_bytes, seed));
         let epoch = Instant::now();
         let histogram = Histogram::new_with_max(LATENCY_US_MAX, 3).expect("valid bounds");
-        Rc::new(Meter { epoch, window_start: Cell::new(epoch), latencies_us: RefCell::new(histogram) })
+        Rc::new(Meter { epoch, window_start: Cell::new(epoch), latencies_us: RefCell::new(histogram), payloads })
     }
 
-    /// Returns a payload that begins with the current time. The rest is xorshift noise, which does not compress.
+    /// Returns a payload that carries the current time.
     pub fn payload(&self) -> Vec<u8> {
-        let mut word = self.epoch.elapsed().as_nanos() as u64;
-        let mut payload = Vec::with_capacity(PAYLOAD_BYTES);
-        while payload.len() < PAYLOAD_BYTES {
-            payload.extend(word.to_le_bytes());
-            word ^= word << 13;
-            word ^= word >> 7;
-            word ^= word << 17;
-        }
-        payload
+        self.payloads.borrow_mut().make(self.epoch.elapsed().as_nanos() as u64)
     }
 
     /// Counts an operation that ends now.
@@ -50,8 +46,12 @@ impl Meter {
 
     /// Counts an operation that began when its payload was made.
     pub fn record_payload(&self, payload: &[u8]) -> Result<()> {
-        let time = payload.first_chunk().context("expected a payload that begins with a time")?;
-        self.record(self.epoch + Duration::from_nanos(u64::from_le_bytes(*time)));
+        let time = self
+            .payloads
+            .borrow()
+            .time_of(payload)
+            .context("expected a payload of the size that was sent, with a time")?;
+        self.record(self.epoch + Duration::from_nanos(time));
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use prost::bytes::Bytes;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter},
     net::{TcpStream, tcp::OwnedReadHalf},
     sync::mpsc,
     task::spawn_local,
@@ -20,6 +20,9 @@ use crate::{
 };
 
 const WRITE_COMMANDS_MAX: usize = 1024;
+
+/// Small messages share a system call through buffers of this size, and larger ones bypass them.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The time for all servers to learn the subjects of a new stream and consumer. Until then, they drop requests.
 const PROPAGATION: Duration = Duration::from_millis(200);
@@ -40,21 +43,24 @@ impl Connection {
     async fn open(endpoint: &str, name: String) -> Result<Rc<Connection>> {
         let socket = TcpStream::connect(endpoint).await?;
         socket.set_nodelay(true)?;
-        let (input, mut output) = socket.into_split();
+        let (input, output) = socket.into_split();
+        let mut output = BufWriter::with_capacity(BUFFER_BYTES, output);
         let (commands, mut outgoing) = mpsc::unbounded_channel();
         commands.send(b"CONNECT {\"verbose\":false,\"pedantic\":false}\r\n".to_vec())?;
         spawn_local(async move {
             let mut batch = Vec::new();
             while outgoing.recv_many(&mut batch, WRITE_COMMANDS_MAX).await > 0 {
-                output.write_all(&batch.concat()).await?;
-                batch.clear();
+                for command in batch.drain(..) {
+                    output.write_all(&command).await?;
+                }
+                output.flush().await?;
             }
             anyhow::Ok(())
         });
         let connection = Rc::new(Connection { name, commands, inboxes: RefCell::default() });
         let reader = connection.clone();
         spawn_local(async move {
-            if let Err(error) = reader.read(BufReader::new(input)).await {
+            if let Err(error) = reader.read(BufReader::with_capacity(BUFFER_BYTES, input)).await {
                 eprintln!("{error}");
             }
             reader.inboxes.borrow_mut().clear();

@@ -8,10 +8,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use futures_util::StreamExt;
-use prost::bytes::Bytes;
+use futures_util::stream;
+use prost::{Message, bytes::Bytes};
 use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Endpoint;
 
 use self::wire::{answer::Outcome, call::Request, jobs_client::JobsClient};
@@ -26,9 +25,27 @@ mod wire {
 }
 
 const HANDLER: &str = "echo";
-const FRAME_CALLS_MAX: usize = 1024;
 const LEASE_MS: u64 = 30_000;
 const CLAIM_WAIT_MS: u64 = 1000;
+
+// These limits are those of the library, in `shared/src/client`.
+const FRAME_CALLS_MAX: usize = 256;
+/// A frame is full after so many bytes. With one more call of the largest size, it still fits a message.
+const FRAME_FULL_BYTES: usize = 1 << 20;
+const MESSAGE_BYTES_MAX: usize = 6 << 20;
+
+/// Waits for a call, and puts it into a frame with those that wait behind it.
+async fn next_frame(outgoing: &mut mpsc::UnboundedReceiver<wire::Call>) -> Option<wire::CallFrame> {
+    let first = outgoing.recv().await?;
+    let mut bytes = first.encoded_len();
+    let mut calls = vec![first];
+    while calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES {
+        let Ok(call) = outgoing.try_recv() else { break };
+        bytes += call.encoded_len();
+        calls.push(call);
+    }
+    Some(wire::CallFrame { calls, ..Default::default() })
+}
 
 struct Connection {
     calls: mpsc::UnboundedSender<wire::Call>,
@@ -38,12 +55,15 @@ struct Connection {
 
 impl Connection {
     async fn open(endpoint: &str) -> Result<Rc<Connection>> {
+        // Like the library, this keeps hyper's defaults for the windows and frames of HTTP/2.
         let channel = Endpoint::new(format!("http://{endpoint}"))?.connect().await?;
         let (calls, outgoing) = mpsc::unbounded_channel();
-        let frames = UnboundedReceiverStream::new(outgoing)
-            .ready_chunks(FRAME_CALLS_MAX)
-            .map(|calls| wire::CallFrame { calls, ..Default::default() });
-        let mut answers = JobsClient::new(channel).calls(frames).await?.into_inner();
+        let frames = stream::unfold(outgoing, |mut outgoing| async move {
+            let frame = next_frame(&mut outgoing).await?;
+            Some((frame, outgoing))
+        });
+        let mut client = JobsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut answers = client.calls(frames).await?.into_inner();
         let connection = Rc::new(Connection { calls, next_number: Cell::new(1), waiting: RefCell::default() });
         let reader = connection.clone();
         tokio::task::spawn_local(async move {

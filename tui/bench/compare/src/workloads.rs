@@ -60,7 +60,7 @@ pub async fn run(queue: impl Queue, options: &Options) -> Result<()> {
 
 /// Each producer waits for a reply before its next request.
 pub async fn closed_loop(producers: Vec<impl Producer>, options: &Options) -> Result<()> {
-    let meter = Meter::new();
+    let meter = Meter::new(options);
     let mut clients = Clients::new();
     for mut producer in producers {
         let meter = meter.clone();
@@ -77,7 +77,7 @@ pub async fn closed_loop(producers: Vec<impl Producer>, options: &Options) -> Re
 
 /// A job counts from the start of its submit to the end of its completion.
 async fn end_to_end(queue: &impl Queue, producers: Vec<impl Producer>, options: &Options) -> Result<()> {
-    let meter = Meter::new();
+    let meter = Meter::new(options);
     let room = Rc::new(Semaphore::new(options.in_flight));
     let mut clients = Clients::new();
     for number in 0..options.clients {
@@ -107,7 +107,7 @@ async fn end_to_end(queue: &impl Queue, producers: Vec<impl Producer>, options: 
 /// Latency counts from when a request was due, also while it waits for a free producer. A window ends only when all its
 /// requests are answered. So a stall shows in every request that it delays: there is no coordinated omission.
 async fn fixed_rate(producers: Vec<impl Producer>, options: &Options) -> Result<()> {
-    let meter = Meter::new();
+    let meter = Meter::new(options);
     let mut idle = producers;
     for length in options.lengths() {
         let schedule = Rc::new(Mutex::new(start_schedule(options.rate, length)));

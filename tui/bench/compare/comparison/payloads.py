@@ -1,0 +1,74 @@
+"""The part that varies the size and the content of payloads."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from statistics import median
+
+from . import loads, page
+from .loads import P99, RATE, WRITTEN
+from .page import Figures, Report, Results
+from .plan import BEFORE, CONTENTS, NATS, RABBITMQ, RAFTDECK, Plan
+
+KIB = 1024
+SIZES = (200, 2 * KIB, 16 * KIB, 256 * KIB)
+QUICK_SIZES = SIZES[-1:]
+LOADS = (loads.SUBMITS["submits-64"], loads.JOBS)
+# It stands between the load and the payload in the name of a case.
+SEPARATOR = ": "
+
+RoundsBySystem = Mapping[str, Sequence[Figures]]
+
+
+def describe(size: int, content: str) -> str:
+    amount = f"{size:,} B" if size % KIB else f"{size // KIB:,} KiB"
+    return f"{amount}, {CONTENTS[content].title}"
+
+
+def measure(plan: Plan, results: Results) -> None:
+    """All systems take a payload before the next one begins, so that the figures of a ratio are seconds apart."""
+    sizes = QUICK_SIZES if plan.is_quick else SIZES
+    for content in [plan.content] if plan.content else CONTENTS:
+        for size in [plan.payload_bytes] if plan.payload_bytes else sizes:
+            # Jobs come first, because submits leave a backlog in the cluster that both share.
+            cases = [replace(load, title=load.title + SEPARATOR + describe(size, content)) for load in reversed(LOADS)]
+            loads.side_by_side(replace(plan, payload_bytes=size, content=content), results, cases, RABBITMQ, NATS)
+
+
+def medians(rounds: RoundsBySystem, column: str) -> Figures:
+    return {system: median(figures[column] for figures in rounds[system]) for system in rounds}
+
+
+def ratio(rounds: RoundsBySystem, other: str, column: str) -> float:
+    return median(page.ratios(rounds[RAFTDECK], rounds[other], column))
+
+
+def speed(rounds: RoundsBySystem) -> Figures:
+    figures = medians(rounds, RATE)
+    if peers := [peer for peer in (RABBITMQ, NATS) if peer in rounds]:
+        # The medians choose the peer. A choice in each round would count noise in favour of the peers.
+        faster = max(peers, key=lambda peer: figures[peer])
+        figures["÷ faster peer"] = ratio(rounds, faster, RATE)
+    if BEFORE in rounds:
+        figures[f"÷ {BEFORE}"] = ratio(rounds, BEFORE, RATE)
+    figures[P99] = medians(rounds, P99)[RAFTDECK]
+    for other in (RABBITMQ, BEFORE):
+        if other in rounds:
+            figures[f"p99 ÷ {other}"] = ratio(rounds, other, P99)
+    return figures
+
+
+def report(results: Results) -> Report:
+    """Returns a table of speed for each load, and one of the bytes written for both."""
+    tables = []
+    written: dict[str, Figures] = {}
+    for load in LOADS:
+        rows = []
+        for case, rounds in results.cases.items():
+            title, _, payload = case.partition(SEPARATOR)
+            if title == load.title:
+                rows.append(([payload], speed(rounds)))
+                for system, kib in medians(rounds, WRITTEN).items():
+                    written.setdefault(payload, {})[f"{load.workload}: {system}"] = kib
+        tables.append(page.table([f"{load.title}: {RATE}"], rows))
+    tables.append(page.table([WRITTEN], (([payload], figures) for payload, figures in written.items())))
+    return Report("\n\n".join(tables))
