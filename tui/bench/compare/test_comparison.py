@@ -1,14 +1,20 @@
 """The logic of compare.py. `.ci/full comparison` runs it with the load generator and the other systems."""
 
+import json
 import random
+import shutil
+import ssl
 import subprocess
 import sys
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree
 
+import compare
 import pytest
-from comparison import clusters, loads, page, scripts, tools
+from comparison import clusters, loads, page, payloads, scripts, tools
+from comparison.plan import CONTENTS, PAYLOAD_BYTES_MAX, Plan
 from local_cluster import BIN
 from raftdeck import groups
 
@@ -77,3 +83,140 @@ def test_bad_options_are_refused(words):
     done = subprocess.run([sys.executable, tools.CRATE / "compare.py", *words.split()], capture_output=True, text=True)
     assert done.returncode == 2
     assert "error: expected " in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("words", "limit"),
+    [
+        ("jobs --payload 0", "16 to 1048576"),
+        ("jobs --payload -1", "16 to 1048576"),
+        ("jobs --payload 2k", "16 to 1048576"),
+        ("--once reads --payload 1048577", "16 to 1048576"),
+        ("jobs --content json --payload 127", "128 to 1048576"),
+        ("payloads --payload 127", "128 to 1048576"),
+        ("--content xml", "random or json"),
+        ("--payload 200 celery", "submits, jobs"),
+    ],
+)
+def test_a_bad_payload_gets_one_line(words: str, limit: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        compare.parse(words.split())
+    [line] = capsys.readouterr().err.splitlines()
+    assert limit in line and line.endswith(f"got {words.split()[-1]}")
+
+
+@pytest.mark.parametrize("words", ["--payload 2048", "--content json"])
+def test_a_chosen_payload_is_only_printed(words: str) -> None:
+    options = compare.parse(words.split())
+    assert options.print
+    assert "jobs" in options.parts and "celery" not in options.parts
+
+
+def plan_in(folder: Path) -> Plan:
+    return Plan({"Raftdeck": BIN}, [], clusters.Brokers(folder), folder, seconds=1, soak_minutes=1, is_quick=False)
+
+
+def test_the_options_narrow_the_payloads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = []
+    monkeypatch.setattr(loads, "side_by_side", lambda plan, *_: sent.append((plan.payload_bytes, plan.content)))
+    plan = plan_in(tmp_path)
+    payloads.measure(plan, page.Results())
+    assert len(set(sent)) == 8
+    sent.clear()
+    plan.payload_bytes = 999
+    plan.content = "json"
+    payloads.measure(plan, page.Results())
+    assert sent == [(999, "json")]
+
+
+def test_payloads_are_compared_with_the_peer_of_the_higher_median() -> None:
+    cases = [f"{load.title}: {payloads.describe(2048, 'json')}" for load in payloads.LOADS]
+    results = results_of(cases, Raftdeck=[8, 8, 8], before=[5, 5, 5], RabbitMQ=[9, 2, 2], NATS=[4, 4, 5])
+    row = "| 2 KiB, JSON | 8.00 | 5.00 | 2.00 | 4.00 | 2.00 | 1.60 | 8.00 | 4.00 | 1.60 |"
+    assert payloads.report(results).text.count(row) == 2
+    assert "before" not in payloads.report(results.without("before")).text
+    assert "÷" not in payloads.report(results_of(cases, Raftdeck=[8])).text
+
+
+def test_the_page_has_markers_for_every_part() -> None:
+    for name in compare.PARTS:
+        page.split(page.PAGE.read_text(), name)
+
+
+def test_a_caption_names_only_another_machine(tmp_path: Path) -> None:
+    file = tmp_path / "page.md"
+    file.write_text("The machine has 12 cores.\n## Jobs\nOne run: old; 2 cores.")
+    assert page.caption("One run", ["new"], "12 cores", file) == "One run: new."
+    assert page.caption("One run", ["new"], "2 cores", file) == "One run: new; 2 cores."
+
+
+def test_only_a_folder_of_cargo_tells_the_profile(tmp_path: Path) -> None:
+    assert tools.profile(None) == "dist"
+    assert tools.profile(tmp_path / "release") == "release"
+    assert tools.profile(tmp_path / "bin") is None
+
+
+def test_the_cluster_for_the_library_speaks_tls(tmp_path: Path) -> None:
+    with clusters.started(tmp_path, partial(clusters.raftdeck, BIN, 1, has_tls=True)) as cluster:
+        assert ssl.get_server_certificate((clusters.HOST, cluster.ports["raftdeck"][cluster.leader]))
+
+
+def test_the_library_gets_a_row_only_without_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    report: dict[str, object] = {"rate": 900, "p99_us": 2500, "errors": 0}
+    monkeypatch.setattr(clusters, "started", lambda *_: nullcontext(clusters.Cluster(tmp_path)))
+    monkeypatch.setattr(tools, "run", lambda *_: json.dumps(report))
+    results = page.Results()
+    scripts.library(plan_in(tmp_path), results)
+    assert page.medians(results).endswith("| 900 | 2.50 | 900 | 2.50 |")
+    report |= {"errors": 3, "last_error": "no leader"}
+    with pytest.raises(tools.Failure, match="got 3: no leader"):
+        scripts.library(plan_in(tmp_path), results)
+
+
+SAMPLER = """
+mod payloads;
+
+fn main() {
+    let words: Vec<String> = std::env::args().collect();
+    let mut payloads = payloads::Payloads::new(words[1].parse().unwrap(), words[2].parse().unwrap(), 7);
+    for _ in 0..words[3].parse().unwrap() {
+        let payload = payloads.make(12345);
+        assert_eq!(payloads.time_of(&payload), Some(12345));
+        assert_eq!(payloads.time_of(&payload[..payload.len() - 1]), None);
+        std::io::Write::write_all(&mut std::io::stdout(), &payload).unwrap();
+    }
+}
+"""
+
+
+@pytest.fixture(scope="module")
+def sampler(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Builds a program that prints payloads. The whole load generator would take minutes to build."""
+    folder = tmp_path_factory.mktemp("sampler")
+    shutil.copy(tools.CRATE / "src/payloads.rs", folder)
+    (folder / "sampler.rs").write_text(SAMPLER)
+    tools.run("rustc", "--edition=2024", "--out-dir", folder, folder / "sampler.rs")
+    return folder / "sampler"
+
+
+def sample(sampler: Path, content: str, size: int, count: int) -> list[bytes]:
+    output = subprocess.check_output([sampler, content, str(size), str(count)])
+    assert len(output) == size * count
+    return [output[start : start + size] for start in range(0, len(output), size)]
+
+
+@pytest.mark.parametrize("content", CONTENTS)
+def test_payloads_have_their_size_and_differ_at_the_same_time(sampler: Path, content: str) -> None:
+    for size, count in {CONTENTS[content].bytes_min: 1000, 1001: 1000, PAYLOAD_BYTES_MAX: 10}.items():
+        samples = sample(sampler, content, size, count)
+        assert len(set(samples)) == count
+        if content == "json":
+            assert all(json.loads(payload)["id"] for payload in samples)
+
+
+@pytest.mark.skipif(not shutil.which("lz4"), reason="lz4 is not installed")
+@pytest.mark.parametrize(("content", "lowest", "highest"), [("random", 0.9, 1), ("json", 1.7, 3.5)])
+def test_payloads_compress_like_real_ones(sampler: Path, content: str, lowest: float, highest: float) -> None:
+    for size in payloads.SIZES[1:]:
+        [payload] = sample(sampler, content, size, 1)
+        assert lowest < size / len(subprocess.check_output(["lz4", "-c"], input=payload)) < highest
