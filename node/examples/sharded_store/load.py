@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the cases A1 to A4 against the sharded store, each on a new cluster. See docs/performance.md."""
+"""Runs the cases A1 to A4 against the sharded store, each on a new cluster."""
 
 import argparse
 import asyncio

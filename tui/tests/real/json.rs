@@ -1,4 +1,4 @@
-//! `docs/reference/json.md` lists the fields that each command prints with `--json`. They are compared with what a real cluster prints.
+//! `docs/reference/json-fields.json` lists the fields that each command prints with `--json`. They are compared with what a real cluster prints.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -72,23 +72,14 @@ const NOT_SHOWN: &[&str] = &[
     "watches watches[]",
 ];
 
-/// Reads the tables of the page, by the command in the heading above them.
+/// Returns the documented type of each field, by command.
 pub(crate) fn documented() -> BTreeMap<String, BTreeMap<String, String>> {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/json.md")).unwrap();
-    let (mut commands, mut heading) = (BTreeMap::new(), Vec::new());
-    for line in page.lines() {
-        if let Some(names) = line.strip_prefix("## ") {
-            heading = names.split(", ").map(|name| name.trim_matches('`').to_owned()).collect();
-        } else if let Some(row) = line.strip_prefix("| `") {
-            let (field, rest) = row.split_once("` | ").unwrap();
-            let kind = rest.split(" | ").next().unwrap();
-            for name in &heading {
-                let fields: &mut BTreeMap<_, _> = commands.entry(name.clone()).or_default();
-                fields.insert(field.to_owned(), kind.to_owned());
-            }
-        }
-    }
-    commands
+    let text = include_str!("../../../docs/reference/json-fields.json");
+    let commands: BTreeMap<String, BTreeMap<String, Value>> = serde_json::from_str(text).unwrap();
+    let types = |fields: BTreeMap<String, Value>| -> BTreeMap<String, String> {
+        fields.into_iter().map(|(path, field)| (path, field["type"].as_str().unwrap().to_owned())).collect()
+    };
+    commands.into_iter().map(|(name, fields)| (name, types(fields))).collect()
 }
 
 /// Adds the fields of a value. Those of an object that is documented as a whole are left out.
@@ -273,7 +264,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
         for (field, kinds) in fields {
             let kinds = kinds.iter().copied().collect::<Vec<_>>().join(" or ");
             match known.get(field) {
-                None => wrong.push(format!("{name}: not documented: | `{field}` | {kinds} |")),
+                None => wrong.push(format!("{name}: not documented: {field} is {kinds}")),
                 Some(documented) if kinds.split(" or ").any(|kind| !documented.contains(kind)) => {
                     wrong.push(format!("{name}: {field} is {kinds}, documented as {documented}"));
                 }
@@ -289,5 +280,5 @@ async fn the_documented_fields_are_those_that_are_printed() {
     }
     let unknown = documented.keys().filter(|name| !printed.contains_key(*name));
     wrong.extend(unknown.map(|name| format!("{name}: documented, but not run")));
-    assert!(wrong.is_empty(), "docs/reference/json.md:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "docs/reference/json-fields.json:\n{}", wrong.join("\n"));
 }

@@ -204,11 +204,30 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
     assert_eq!(status_in_term(8), [Effect::Reach { slot: Slot(5), api: "127.0.0.1:8888".into() }]);
 }
 
+/// Returns a Markdown table of bindings for each view, beginning with those that work everywhere.
+fn bindings_by_view() -> String {
+    let mut rows = crate::model::keymap::Keymap::default().table(&super::fixture::VERBS);
+    rows.sort_by_key(|[.., view]| view.to_lowercase());
+    let mut lines = Vec::new();
+    let mut previous_view = None;
+    for [keys, name, help, view] in &rows {
+        if previous_view != Some(view) {
+            let heading = if view.is_empty() { "Everywhere".to_owned() } else { format!("In {view}") };
+            lines.push(format!("\n## {heading}\n\n| key | name | does |\n|---|---|---|\n"));
+            previous_view = Some(view);
+        }
+        let keys = if keys.is_empty() { String::new() } else { format!("`{}`", keys.replace('|', "\\|")) };
+        let help = help.replace("(off with `--read-only`)", "†");
+        lines.push(format!("| {keys} | {name} | {help} |\n"));
+    }
+    lines.concat()
+}
+
 #[test]
 fn the_page_of_keys_matches_the_key_table() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/key-bindings.md");
-    let head = "# Key bindings\n\nThe console's bindings, as `raftdeck bindings` prints them. The names are for `[keys]` in [its settings](configuration.md#the-console).\n\n";
-    let wanted = head.to_owned() + &crate::model::keymap::Keymap::default().page(&super::fixture::VERBS);
+    let head = "# Key bindings\n\nThe console's bindings, which `raftdeck bindings` also prints. The names are for `[keys]` in [its settings](configuration.md#the-console).\nAn action marked † is off with `--read-only`.\n";
+    let wanted = head.to_owned() + &bindings_by_view();
     if std::env::var_os("RAFTDECK_WRITE_DOCS").is_some() {
         std::fs::write(page, &wanted).unwrap();
     }
