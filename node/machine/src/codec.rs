@@ -5,7 +5,7 @@
 
 use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 /// The version of all values except commands, which have versions of their own.
 const FORMAT_VERSION: u8 = 1;
@@ -115,7 +115,28 @@ pub fn digest(value: &impl Serialize) -> u64 {
     bytes[0] = FORMAT_VERSION;
     match write(value, &mut bytes[1..]) {
         Ok(length) => xxh3_64(&bytes[..=length]),
-        Err(_) => xxh3_64(&encode(value, 4 * SCRATCH_BYTES)),
+        Err(_) => postcard::serialize_with_flavor(&(FORMAT_VERSION, value), Hashing(Xxh3Default::new()))
+            .expect("plain values always have an encoding"),
+    }
+}
+
+/// Hashes an encoding without a copy of it.
+struct Hashing(Xxh3Default);
+
+impl Flavor for Hashing {
+    type Output = u64;
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.try_extend(&[byte])
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.update(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<u64> {
+        Ok(self.0.digest())
     }
 }
 
@@ -132,4 +153,17 @@ pub fn encode_record(value: &impl Serialize) -> Vec<u8> {
 pub(crate) fn record_bytes(value: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
         .expect("plain values always have an encoding")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_is_the_hash_of_the_encoding_at_every_size() {
+        for bytes in (SCRATCH_BYTES - 20..SCRATCH_BYTES + 20).chain([0, 5_000, 100_000]) {
+            let value = (7_u64, "x".repeat(bytes), Some(300_u32));
+            assert_eq!(digest(&value), xxh3_64(&encode(&value, 0)), "{bytes} bytes");
+        }
+    }
 }
