@@ -54,6 +54,9 @@ const STREAMS_MAX: u32 = 1024;
 /// beyond that the connection is closed. The window of a stream, 1 MiB, allows 150,000 of them.
 const WINDOW_BYTES: u32 = 256 << 20;
 
+/// Larger frames need fewer system calls, but each connection may keep a buffer of this size.
+const HTTP2_FRAME_BYTES_MAX: u32 = 64 << 10;
+
 /// Time for a client to close a connection that has lost its slot.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 
@@ -77,6 +80,7 @@ pub(crate) fn for_clients() -> Server {
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
         .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX)
         .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
 }

@@ -73,6 +73,9 @@ impl UnknownStreams {
     }
 }
 
+/// Each frame of HTTP/2 costs the sender a system call, and by default has 16 KiB.
+const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
+
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
     let gate = Gate::for_nodes(tls, &receiver.handles, Arc::clone(&receiver.book));
@@ -84,6 +87,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Recei
         .http2_keepalive_timeout(Some(silent_max))
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
+        .max_frame_size(HTTP2_FRAME_BYTES_MAX)
         .max_concurrent_streams(16);
     let (_never, stop) = watch::channel(false);
     let routes = vec![Routes::new(service).prepare()];
