@@ -36,13 +36,6 @@ impl Raft {
         Restart { hard: self.node.hard(), start: log.start().clone(), entries, applied: Index(0) }
     }
 
-    /// This node continues `before`, with the same log. If that begins at the first entry, the next heartbeat lets it apply all again.
-    pub fn replay_log_of(&mut self, before: &Raft) {
-        if !self.lacks_state() && (self.term(), self.log().last()) == (before.term(), before.log().last()) {
-            self.node.agreed = before.node.agreed;
-        }
-    }
-
     /// Asks the leader for a snapshot in the place of the entries that this node lacks.
     pub fn prefer_snapshot(&mut self) {
         if let Some(leader) = self.leader().filter(|leader| *leader != self.id()) {
@@ -69,7 +62,9 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, Envelope, HardState, LogStart, Membership, Origin, RoleKind, StorageId};
+    use crate::{
+        Config, Entry, EntryKind, Envelope, HardState, LogStart, Membership, Origin, ReadRound, RoleKind, StorageId,
+    };
 
     #[test]
     fn a_node_without_its_state_votes_and_never_campaigns() {
@@ -91,6 +86,28 @@ mod tests {
                 body,
             });
             assert_eq!(raft.voted_for(), vote);
+        }
+    }
+
+    #[test]
+    fn after_a_restart_a_heartbeat_alone_commits_entries_of_its_term() {
+        let entries =
+            Vec::from_iter((1..=3).map(|index| Entry { index: Index(index), term: Term(2), kind: EntryKind::Noop }));
+        for (leader_term, said, committed) in [(2, 3, 3), (2, 2, 2), (2, 4, 0), (3, 3, 0)] {
+            let hard = HardState { term: Term(2), ..HardState::default() };
+            let found = Restart { hard, entries: entries.clone(), ..Restart::default() };
+            let mut raft =
+                Raft::new(Config::new(NodeId(1), StorageId(1), Membership::of([1, 2, 3].map(NodeId)), 1), found);
+            raft.receive(Envelope {
+                id: 1,
+                from: NodeId(2),
+                storage: StorageId(2),
+                to: NodeId(1),
+                origin: Origin::default(),
+                term: Term(leader_term),
+                body: Body::Heartbeat { commit: Index(said), read: ReadRound(0), state: None },
+            });
+            assert_eq!(raft.commit(), Index(committed), "term {leader_term}, commit {said}");
         }
     }
 }

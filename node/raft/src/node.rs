@@ -26,7 +26,7 @@ pub(crate) struct Node {
     /// See `lost_state` and `fitness`.
     pub(crate) lacks_state: bool,
     pub(crate) unfit: BTreeSet<NodeId>,
-    /// Appends of this term have shown that the log equals the leader's up to this index.
+    /// The log is known to equal that of this term's leader up to this index.
     pub(crate) agreed: Index,
     pub(crate) election_timer: ElectionTimer,
     /// When this node last heard the leader of its term; `None` if it has not, or may not rely on it any more.

@@ -7,8 +7,8 @@
 //! Laws:
 //! - a follower truncates its log only at a real conflict (same index, other term), so that an append that arrives late
 //!   or twice removes nothing;
-//! - a follower's commit index never passes the entries that an append of this term has shown to equal the leader's
-//!   log;
+//! - a follower's commit index never passes the entries that an append or an entry of this term has shown to equal
+//!   the leader's log;
 //! - an acknowledgement leaves when the entries are on the follower's disk.
 
 use crate::{
@@ -167,6 +167,8 @@ impl Node {
     pub(crate) fn send_heartbeat(&mut self, peer: NodeId, progress: &mut Progress, read: ReadRound) {
         let commit = progress.known_commit(self.commit);
         progress.sent_commit(commit);
+        // The follower may have dropped its state to make room for a snapshot, and must not rebuild it from its log.
+        let commit = if self.needs_snapshot(progress) { Index(0) } else { commit };
         let heartbeat = Body::Heartbeat { commit, read, state: self.state };
         // An idle group gets many ticks at once.
         if !self.is_in_output(peer, &heartbeat) {
@@ -231,10 +233,15 @@ impl Node {
     }
 
     /// The leader shows that it is alive. The commit index that it sends may be above what this node has: an
-    /// acknowledgement may stem from a disk that this node has lost since. So only entries that an append of this term
-    /// has compared are committed.
+    /// acknowledgement may stem from a disk that this node has lost since. So only entries that are known to equal
+    /// the leader's are committed.
     pub(crate) fn handle_heartbeat(&mut self, leader: NodeId, commit: Index, read: ReadRound) {
         if !self.is_installing() {
+            // Only this leader has made entries of its term, so the logs agree up to one (log matching). A node that has
+            // restarted in an idle group may get no append that shows it.
+            if !self.lacks_state && self.log.term_at(commit) == Some(self.term()) {
+                self.agreed = self.agreed.max(commit);
+            }
             self.commit_up_to(commit.min(self.agreed));
             self.check_damage();
             if self.lacks_state {

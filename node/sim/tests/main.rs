@@ -5,6 +5,7 @@ mod answers;
 mod clocks;
 mod disk;
 mod flushes;
+mod host;
 mod keys;
 mod pitfalls;
 mod scenarios;

@@ -1,139 +1,36 @@
-//! One scheduler whose tasks on the state database end only when the test says so.
+//! The decisions of one scheduler.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
-use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, RoleKind, StorageId};
+use raftdeck_jobs::{Cancel, Claim, JobId, Op, Reply};
+use raftdeck_machine::LogFormat;
+use raftdeck_raft::{Body, Envelope, GroupId, Index, Membership, NodeId, Origin, ReadRound, Restart, StorageId, Term};
 use raftdeck_replica::{
-    group::{Guard, Refused, Retention, Ticket},
-    scheduler::{Answer, Budget, Pacing, Proposal, Request, Response, Scheduler, Settings},
-    storage::{
-        self, Files, GroupFiles, Identity, Opened, new_machine,
-        tasks::{Done, FileTask, GroupDisk, LogDone, LogTask, StateTask, Task},
-    },
+    group::{self, Applied, Input, Refused, Retention, Ticket},
+    scheduler::{Answer, Proposal, Scheduler},
+    storage::{new_machine, tasks::StateTask},
 };
-use raftdeck_shared::{cluster::ClusterFile, wire::DiskSpace};
-use raftdeck_sim::disk::vfs::Drive;
+use raftdeck_shared::wire::DiskSpace;
 
-const DISK: DiskSpace = DiskSpace { free_bytes: 1 << 20, limit_bytes: 0 };
+use crate::host::{DISK, Host, settings};
 
-struct Host {
-    scheduler: Scheduler,
-    drive: Drive,
-    opened: Opened,
-    state_task: Option<StateTask>,
-    file_task: Option<FileTask>,
-    now_ms: u64,
-    last_ticket: u64,
-    gone: Option<Ticket>,
-    responses: BTreeMap<Ticket, Response>,
-}
-
-impl Host {
-    /// The leader of a group with one node, whose state database is behind after any submit.
-    fn new(uncommitted_bytes_max: usize) -> Host {
-        Host::with_retention(uncommitted_bytes_max, Retention::default().cold())
-    }
-
-    fn with_retention(uncommitted_bytes_max: usize, retention: Retention) -> Host {
-        let (node, group, drive) = (NodeId(1), GroupId::FIRST, Drive::new(1));
-        let settings = Settings {
-            snapshot_gate: Default::default(),
-            group,
-            has_other_groups: false,
-            raft: Config { uncommitted_bytes_max, ..Config::new(node, StorageId(1), Membership::of([node]), 1) },
-            tick_ms: 10,
-            retention,
-            config: None,
-            guard: Guard::new([], &Default::default()),
-            budget: Budget::new(1 << 30, &ClusterFile::default()),
-            pacing: Pacing::DEFAULT,
-        };
-        let opened = storage::open(&drive, &Identity { cluster_id: "x".into(), node }).unwrap();
-        let scheduler = Scheduler::new(settings, Restart::default(), new_machine(group), DISK);
-        let mut host = Host {
-            scheduler,
-            drive,
-            opened,
-            state_task: None,
-            file_task: None,
-            now_ms: 0,
-            last_ticket: 0,
-            gone: None,
-            responses: BTreeMap::new(),
-        };
-        while host.scheduler.replica().raft().role() != RoleKind::Leader {
-            host.scheduler.tick(1, false, 1, DISK);
-            host.run();
-        }
-        host.end_state_tasks();
-        host
-    }
-
-    fn run(&mut self) {
-        let output = self.scheduler.run(self.now_ms, |ticket| Some(ticket) == self.gone);
-        self.responses.extend(output.responses);
-        for task in output.tasks {
-            match task {
-                Task::Log(LogTask::Append(writes)) => {
-                    self.scheduler.finished(self.now_ms, Done::Log(LogDone::Appended(writes.last().unwrap().seq)));
-                }
-                Task::Log(other) => panic!("a single node does not {other:?}"),
-                Task::State(task) => self.state_task = Some(task),
-                Task::File(task) => self.file_task = Some(task),
-            }
-        }
-        if self.scheduler.has_work() {
-            self.run();
-        }
-    }
-
-    fn perform(&mut self, task: Task) -> Done {
-        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
-        let disk = GroupDisk { group: GroupId::FIRST, files, store: &self.opened.state_store, chunk_bytes: 1 << 20 };
-        match task {
-            Task::State(task) => Done::State(disk.run_state(&mut self.opened.state, task).unwrap()),
-            Task::File(task) => Done::File(disk.run_file(task).unwrap()),
-            Task::Log(_) => unreachable!(),
-        }
-    }
-
-    fn finished(&mut self, done: Done) {
-        self.scheduler.finished(self.now_ms, done);
-        self.run();
-    }
-
-    fn end_state_tasks(&mut self) {
-        while let Some(task) = self.state_task.take() {
-            let done = self.perform(Task::State(task));
-            self.finished(done);
-        }
-    }
-
-    fn ask(&mut self, request: Request) -> Ticket {
-        self.last_ticket += 1;
-        self.scheduler.request(Ticket(self.last_ticket), request).unwrap();
-        self.run();
-        Ticket(self.last_ticket)
-    }
-
-    fn submit(&mut self, bytes: usize) -> Ticket {
-        let payload = Vec::from_iter((0..bytes / 8).flat_map(|at| raftdeck_machine::digest(&at).to_le_bytes())).into();
-        let jobs = vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }];
-        self.ask(Proposal::of(Op::Submit(Submit::of(jobs))).into())
-    }
-
-    fn last_entry(&self) -> u64 {
-        self.scheduler.replica().raft().log().last().0.0
-    }
-
-    /// Asks for a backup, and returns the result of its seal, which the scheduler does not know yet.
-    fn begin_backup(&mut self) -> (Ticket, Done) {
-        let ticket = self.ask(Request::Backup);
-        self.end_state_tasks();
-        let seal = self.file_task.take().unwrap();
-        (ticket, self.perform(Task::File(seal)))
-    }
+#[test]
+fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
+    let settings = settings(Membership::of([1, 2, 3].map(NodeId)), Retention::default());
+    let full = DiskSpace { free_bytes: 0, limit_bytes: 1 << 20 };
+    let mut scheduler = Scheduler::new(settings, Restart::default(), new_machine(GroupId::FIRST), full);
+    scheduler.hello(NodeId(2), LogFormat::NEWEST, 0);
+    scheduler.input(Input::Message(Envelope {
+        id: 1,
+        from: NodeId(2),
+        storage: StorageId(2),
+        to: NodeId(1),
+        origin: Origin::default(),
+        term: Term(3),
+        body: Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None },
+    }));
+    let sent = scheduler.run(0, |_| false).send;
+    assert!(matches!(sent[..], [Envelope { term: Term(0), body: Body::Repair(_), .. }]), "{sent:?}");
 }
 
 #[test]
@@ -182,7 +79,7 @@ fn a_backup_is_given_up_before_the_writes_beside_it_fill_the_disk() {
     let mut host = Host::new(8 << 20);
     let (backup, sealed) = host.begin_backup();
     for _ in 0..5 {
-        let ticket = host.submit(1_000_000);
+        let ticket = host.submit(900_000);
         host.end_state_tasks();
         assert!(host.responses[&ticket].is_ok());
     }
@@ -245,4 +142,30 @@ fn many_jobs_in_flight_lengthen_the_interval_between_writes() {
     let few = writes_at_low_load(2);
     let many = writes_at_low_load(30);
     assert!(few >= 18 && (5..=8).contains(&many), "{few} writes with few jobs in flight, {many} with many");
+}
+
+#[test]
+fn claims_that_arrive_together_share_the_jobs_however_short_their_wait() {
+    let mut host = Host::with_retention(8 << 20, Retention::default());
+    (0..8).for_each(|_| _ = host.submit(10));
+    let tickets = [101, 102, 103, 104].map(Ticket);
+    for ticket in tickets {
+        let claim = Claim {
+            worker: "w".into(),
+            queues: Vec::new(),
+            handlers: vec!["echo".into()],
+            max_jobs: 8,
+            lease_ms: 10_000,
+            round_robin: false,
+        };
+        let proposal = Proposal { wait: Some(Duration::from_millis(1)), ..Proposal::of(Op::Claim(claim)) };
+        host.scheduler.request(ticket, proposal.into()).unwrap();
+    }
+    host.scheduler.tick(2, false, 1, DISK);
+    host.run();
+    let shares = tickets.map(|ticket| match &host.responses[&ticket] {
+        Ok(Answer::Applied(Applied { reply: group::Reply::Jobs(Reply::Claimed(jobs)), .. })) => jobs.len(),
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(shares, [2; 4]);
 }

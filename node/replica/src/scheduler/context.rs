@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_machine::Feature;
-use raftdeck_raft::{Body, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind};
+use raftdeck_raft::{Body, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind, Term};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 
 use super::{message::Message, request::Response, settings::Settings};
@@ -118,6 +118,8 @@ impl Context {
             return;
         }
         let raft = self.replica.raft();
+        // These messages do not wait for the disk, and only the term of a leader is certainly there.
+        let term = if self.leads() { raft.term() } else { Term(0) };
         let body = Body::Repair(message.encode());
         self.output.send.push(Envelope {
             id: 0,
@@ -125,7 +127,7 @@ impl Context {
             storage: raft.storage(),
             to,
             origin: raft.origin(),
-            term: raft.term(),
+            term,
             body,
         });
     }

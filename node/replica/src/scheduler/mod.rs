@@ -41,6 +41,7 @@ mod replacement;
 mod request;
 mod resync;
 mod retention;
+mod run;
 mod scrubbing;
 mod sending;
 mod settings;
@@ -52,7 +53,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_placement::{Steward, Table};
-use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, SnapshotTask, Write};
+use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Write};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 
 use self::{
@@ -81,10 +82,10 @@ pub use self::{
 };
 use crate::{
     config::ConfigSources,
-    group::{Effects, Guard, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
+    group::{Guard, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
     storage::{
         StorageError,
-        tasks::{Access, Done, FileDone, LogDone, LogTask, StateDone, StateTask, Task},
+        tasks::{Access, Done, FileDone, LogDone, StateDone},
     },
 };
 
@@ -435,230 +436,6 @@ impl Scheduler {
         self.repairs.forget_database(&mut self.cx);
         self.scrubbing = Scrubbing::default();
         self.resync = Resync::default();
-    }
-}
-
-/// One run.
-impl Scheduler {
-    /// Lets the replica handle all that has arrived, in one round, and begins the tasks that are due.
-    ///
-    /// `is_gone` says whether the caller of a request has left. If it returns true, that request gets no response.
-    pub fn run(&mut self, now_ms: u64, mut is_gone: impl FnMut(Ticket) -> bool) -> Output {
-        self.cx.now_ms = now_ms;
-        let has_ticked = std::mem::take(&mut self.has_ticked);
-        if self.replacement.is_none() {
-            if self.retention.follow(&mut self.cx) {
-                self.state_writes.look_for_deletions();
-            }
-            let holds_writes = self.holds_new_data();
-            self.admission.admit(&mut self.cx, has_ticked, holds_writes, &mut is_gone);
-            self.round(is_gone);
-            self.supervise();
-        }
-        self.begin_log_task();
-        if self.replacement.is_some() {
-            self.continue_replacement();
-        } else {
-            self.begin_tasks(has_ticked);
-        }
-        std::mem::take(&mut self.cx.output)
-    }
-
-    fn round(&mut self, is_gone: impl FnMut(Ticket) -> bool) {
-        let cx = &mut self.cx;
-        let has_news = !cx.inputs.is_empty() || cx.replica.has_unapplied();
-        if !has_news && !self.may_wake {
-            return;
-        }
-        cx.replica.keep_log(self.sending.log_hold(cx));
-        let effects = cx.replica.handle_for(cx.now_ms - self.replica_since_ms, cx.inputs.drain(..), is_gone);
-        self.may_wake = has_news && cx.replica.can_wake();
-        self.admission.note_leader(cx);
-
-        let Effects { write, send, send_archived, replies, answers, snapshots, events, diverged } = effects;
-        self.log_writes.extend(write);
-        cx.output.send.extend(send);
-        self.archive_reads.add(send_archived);
-        cx.output.events.extend(events);
-        cx.output.garbage = cx.replica.take_replaced();
-        for (ticket, reply) in replies {
-            cx.respond(ticket, reply.map(Answer::Applied));
-        }
-        for (ticket, answer) in answers {
-            cx.respond(ticket, answer.map(Answer::Index));
-        }
-        for task in snapshots {
-            match task {
-                SnapshotTask::Take { at_least } => self.sending.snapshot_wanted(at_least),
-                SnapshotTask::Read { to, id, offset } => self.sending.chunk_wanted(cx, to, id, offset),
-                SnapshotTask::Begin(meta) => self.receiving.offered(meta),
-                SnapshotTask::Store(chunk) => self.receiving.store(chunk),
-                SnapshotTask::Install(meta) => self.receiving.verify(meta),
-            }
-        }
-        cx.output.diverged = diverged;
-        if let Some(index) = diverged
-            && let Some(Reason::Recover(ticket, _)) = self.to_replace.replace(Reason::Diverged(index))
-        {
-            cx.respond(
-                ticket,
-                Err(Refused::NotNow("the state of this replica differs from that of a majority".into())),
-            );
-        }
-    }
-
-    /// Acts on what has taken too long, and on what is wrong with the disk.
-    fn supervise(&mut self) {
-        let unfitness = self.unfitness();
-        let cx = &mut self.cx;
-        self.resync.set_overdue(self.repairs.overdue(cx));
-        self.repairs.ask_peers(cx);
-        self.sending.expire(cx);
-        self.state_writes.has_stuck_follower = self.sending.stuck_follower(cx).is_some();
-        self.receiving.supervise(cx);
-        self.handover.follow(cx, unfitness);
-        if self.receiving.is_installing() {
-            return; // The snapshot replaces the replica first.
-        }
-        let resync = if self.receiving.needs_own_space(cx) { Some(Reason::NoRoom) } else { self.resync.ask_leader(cx) };
-        if let Some(reason) = self.to_replace.take().or(resync).or_else(|| self.resync.rebuild(cx)) {
-            self.begin_replacement(reason);
-        }
-    }
-
-    /// Why this node should not lead.
-    fn unfitness(&self) -> Option<&'static str> {
-        if self.resync.is_corrupt() {
-            Some("its state database is corrupt")
-        } else if self.handover.is_state_hanging(&self.cx) {
-            Some("its state database hangs")
-        } else if !self.cx.disk.has_room_for(0) {
-            Some("its disk is almost full")
-        } else {
-            None
-        }
-    }
-
-    /// Backpressure. While the state database is behind, its next write sets the pace. Otherwise each write would be larger than
-    /// the last, and would hold up the flushes of the log for seconds.
-    fn is_state_behind(&self) -> bool {
-        self.in_flight.state && self.cx.replica.is_state_behind()
-    }
-
-    /// A leader then holds the requests that add data. It does not hold claims, renewals and results, because leases run on.
-    fn holds_new_data(&self) -> bool {
-        self.cx.leads() && self.is_state_behind()
-    }
-
-    /// A follower holds its log, and so its acknowledgements. Without a leader it does not, because the write may be a vote.
-    fn holds_log(&self) -> bool {
-        let replica = &self.cx.replica;
-        // A replica that cannot write its state goes on serving its group for as long as its log fits into memory.
-        let is_full = || !replica.is_state_usable() && replica.memory_use().reaches_percent(100);
-        self.replacement.is_none()
-            && !self.cx.leads()
-            && (self.is_state_behind() || is_full())
-            && replica.raft().in_touch()
-    }
-
-    fn begin_log_task(&mut self) {
-        if self.in_flight.log {
-            return;
-        }
-        let is_write_waiting = !self.log_writes.is_empty() && !self.holds_log();
-        if self.replacement.is_none()
-            && let Some(read) = self.archive_reads.next_task(is_write_waiting)
-        {
-            self.begin(Task::Log(read));
-        } else if is_write_waiting {
-            let writes = std::mem::take(&mut self.log_writes);
-            self.begin(Task::Log(LogTask::Append(writes)));
-        }
-    }
-
-    fn begin_tasks(&mut self, has_ticked: bool) {
-        if !self.in_flight.state
-            && let Some(task) = self.next_state_task(has_ticked)
-        {
-            self.state_writes.note_task(&task);
-            self.begin(Task::State(task));
-        }
-        if !self.in_flight.file
-            && let Some(task) = self.receiving.next_file_task().or_else(|| self.sending.next_file_task())
-        {
-            self.begin(Task::File(task));
-        }
-    }
-
-    /// Writes take turns with all other work, so that neither starves under load.
-    fn next_state_task(&mut self, has_ticked: bool) -> Option<StateTask> {
-        if self.receiving.is_installing() {
-            return self.receiving.next_state_task(&self.cx);
-        }
-        if self.state_writes.has_had_its_turn() {
-            self.next_other_task().or_else(|| self.state_writes.next_task(&mut self.cx, has_ticked))
-        } else {
-            self.state_writes.next_task(&mut self.cx, has_ticked).or_else(|| self.next_other_task())
-        }
-    }
-
-    fn next_other_task(&mut self) -> Option<StateTask> {
-        let cx = &self.cx;
-        if !cx.replica.awaited().is_empty() && cx.replica.is_state_usable() && !self.repairs.blocks_apply() {
-            return Some(StateTask::LoadValues(cx.replica.awaited().to_vec()));
-        }
-        if !self.sending.is_frozen()
-            && let Some(rewrite) = self.resync.next_task(cx)
-        {
-            return Some(rewrite);
-        }
-        self.sending
-            .next_state_task(cx, self.state_writes.is_shrinking)
-            .or_else(|| self.repairs.next_task())
-            .or_else(|| self.scrubbing.next_task(cx))
-    }
-
-    fn begin(&mut self, task: Task) {
-        if matches!(task, Task::State(StateTask::Write { .. })) {
-            let is_current = self.cx.replica.is_state_usable() && !self.receiving.is_installing();
-            assert!(is_current, "the changes in memory do not continue the state database");
-        }
-        let in_flight = match task {
-            Task::Log(_) => &mut self.in_flight.log,
-            Task::State(_) => &mut self.in_flight.state,
-            Task::File(_) => &mut self.in_flight.file,
-        };
-        assert!(!std::mem::replace(in_flight, true), "two tasks of one kind are in flight");
-        self.cx.output.tasks.push(task);
-    }
-
-    fn begin_replacement(&mut self, reason: Reason) {
-        assert!(!self.receiving.is_installing(), "a snapshot is replacing this replica already");
-        self.replacement = Replacement::plan(&mut self.cx, reason);
-    }
-
-    fn continue_replacement(&mut self) {
-        if !self.is_disk_idle() {
-            return;
-        }
-        let Some(mut replacement) = self.replacement.take() else { return };
-        if let Some(task) = replacement.next_task() {
-            self.replacement = Some(replacement);
-            self.begin(task);
-        } else if let Some((found, machine)) = replacement.end(&mut self.cx) {
-            self.renew(found, machine);
-        }
-    }
-
-    /// Continues with another replica. Only what is known about the peers stays.
-    fn renew(&mut self, found: Restart, machine: Machine) {
-        let node_memory = std::mem::take(&mut self.node_memory);
-        let mut next = self.cx.successor(found, machine);
-        // A state that was dropped for its space must not come back.
-        if self.resync.is_corrupt() {
-            next.replica.raft_mut().replay_log_of(self.cx.raft());
-        }
-        *self = Scheduler { node_memory, ..Scheduler::with_context(next) };
     }
 }
 

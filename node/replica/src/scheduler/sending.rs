@@ -43,6 +43,9 @@ const BACKUP_WAIT_MS: u64 = UNUSED_MS + 5_000;
 /// A disk that is read more slowly hangs.
 const SEALED_BYTES_PER_MS_MIN: u64 = 1_000;
 
+/// A disk that makes a checkpoint more slowly hangs.
+const CHECKPOINT_BYTES_PER_MS_MIN: u64 = 20_000;
+
 /// Maximum of the requests for chunks that wait. A follower whose request is dropped asks again.
 const READS_MAX: usize = 64;
 
@@ -73,6 +76,8 @@ pub(super) struct Sending {
     /// When a seal has last found every record intact.
     sealed_ms: Option<u64>,
     snapshot_bytes: u64,
+    /// The size of the write-ahead log after the last write.
+    wal_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -221,6 +226,7 @@ impl Sending {
 
     /// The checkpoint after a thaw needs as much space again as the write-ahead log has.
     pub(super) fn limit_wal(&mut self, cx: &mut Context, wal_bytes: u64) {
+        self.wal_bytes = wal_bytes;
         let is_low_anyway = cx.disk.free_bytes + wal_bytes < cx.disk.limit_bytes;
         let mut room = if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() }.max(USUAL_WAL_BYTES);
         if cx.raft().followers().next().is_some() {
@@ -278,6 +284,12 @@ impl Sending {
         if cx.now_ms - *used_ms >= limit_ms {
             cx.respond(std::mem::replace(ticket, Ticket::OWN), Err(Refused::AskAgain("its disk hangs".into())));
         }
+    }
+
+    /// How much longer than other tasks a thaw may take before this leader hands over. Only its archive continues the snapshot, so
+    /// the next leader would send another one, and end in the same thaw.
+    pub(super) fn thaw_allowance_ms(&self) -> u64 {
+        if self.is_frozen() || self.catching_up.is_empty() { 0 } else { self.wal_bytes / CHECKPOINT_BYTES_PER_MS_MIN }
     }
 
     pub(super) fn is_frozen(&self) -> bool {

@@ -106,7 +106,7 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         }
         Body::Heartbeat { commit, .. } => format!("{term} heartbeat, committed {commit}"),
         Body::HeartbeatReply { .. } => format!("{term} heartbeat reply"),
-        Body::Repair(_) => format!("{term} about a repair"),
+        Body::Repair(_) => "about a repair".to_owned(),
         Body::TimeoutNow => format!("{term} start an election now"),
         Body::SnapshotOffer(meta) => format!("{term} offers a snapshot up to {}", meta.start.index),
         Body::SnapshotWanted { offset, .. } => format!("{term} requests the snapshot from byte {offset}"),
