@@ -73,6 +73,8 @@ pub enum Feature {
     Predictions,
     /// A queue says how long its jobs may wait.
     MaxWait,
+    /// The end of a payload may be stored in pieces, which fill the pages of the state database.
+    PayloadPieces,
 }
 
 impl Feature {
@@ -93,7 +95,11 @@ impl Feature {
             | Feature::KeyPieces => LogFormat(4),
             Feature::Shares | Feature::RoundRobin | Feature::NotesOnDisk | Feature::FairSteps => LogFormat(5),
             Feature::PayloadStoredOnce | Feature::Repair | Feature::BulkSteps => LogFormat(5),
-            Feature::LoggedRetention | Feature::CancelCauses | Feature::Predictions | Feature::MaxWait => LogFormat(6),
+            Feature::LoggedRetention
+            | Feature::CancelCauses
+            | Feature::Predictions
+            | Feature::MaxWait
+            | Feature::PayloadPieces => LogFormat(6),
         }
     }
 }

@@ -33,9 +33,9 @@ fn filled(format: LogFormat, more: usize) -> (Home, Opened) {
     let (home, mut node) = with_entries(0);
     apply(&mut node, group::Op::Upgrade(format));
     let jobs =
-        [100, 9_000, 100, 9_000].map(|bytes| NewJob { payload: noise(bytes + more).into(), ..NewJob::default() });
+        [100, 11_000, 100, 11_000].map(|bytes| NewJob { payload: noise(bytes + more).into(), ..NewJob::default() });
     apply(&mut node, Op::Submit(Submit::of(jobs.into())));
-    for (job, bytes) in [(JobId(3), 100), (JobId(4), 9_000)] {
+    for (job, bytes) in [(JobId(3), 100), (JobId(4), 11_000)] {
         apply(&mut node, Op::Cancel(Cancel { job }));
         let put = Put { key: "k".into(), value: noise(bytes + more).into(), ..Put::default() };
         apply(&mut node, raftdeck_keys::Op::Do(Action::Put(put)));
@@ -80,6 +80,7 @@ fn each_kind_of_record_is_found_and_repaired_only_from_the_same_version() {
         ("finished", "record", 3),
         ("finished", "record", 4),
         ("payloads", "bytes", 4),
+        ("payload_pieces", "bytes", 4 * 8),
         ("key_changes", "record", 1),
         ("key_changes", "record", 2),
         ("key_values", "record", 2),
@@ -92,6 +93,7 @@ fn each_kind_of_record_is_found_and_repaired_only_from_the_same_version() {
     for sql in [
         "update live set crc = 1 where id = 1",
         "update finished set queue = 'x' where id = 3",
+        "delete from payload_pieces where id = 2 * 8",
         "delete from payloads where id = 2",
     ] {
         node.state.execute(sql, []).unwrap();
@@ -178,7 +180,7 @@ fn rewrite(home: &Home, node: &mut Opened) {
 
 #[test]
 fn the_jobs_of_a_lost_page_are_repaired_after_a_rewrite() {
-    for table in ["payloads", "finished", "live"] {
+    for table in ["payloads", "payload_pieces", "finished", "live"] {
         let [(home, mut node), (_b, peer), (_c, other)] = [0, 0, 1].map(|more| filled(LogFormat::NEWEST, more));
         overwrite_root(&home, &node, table, &[0; 4096]);
         rewrite(&home, &mut node);

@@ -13,7 +13,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const JOBS: u64 = 100;
 
 fn payload(job: u64) -> String {
-    format!("{job:0200}")
+    // A payload of this length has pieces, and is too short to be compressed.
+    if job.is_multiple_of(10) { format!("{job:01000}") } else { format!("{job:0200}") }
 }
 
 /// A stopped cluster with compacted logs. The state of n1 lacks the last job.
@@ -52,7 +53,7 @@ fn erase_leaves(cluster: &Cluster, node: &str, leaves: &[(&str, u32)]) {
 async fn a_merge_brings_all_jobs_back() {
     let cluster = stopped_cluster().await;
     erase_leaves(&cluster, "n1", &[("workers", 0), ("live", 0), ("live", 2)]);
-    erase_leaves(&cluster, "n2", &[("paused", 0), ("live", 1), ("live", 2), ("live", 4)]);
+    erase_leaves(&cluster, "n2", &[("paused", 0), ("live", 1), ("live", 2), ("live", 4), ("payload_pieces", 0)]);
     erase_leaves(&cluster, "n3", &[("meta", 0), ("live", 0), ("live", 1)]);
     for node in ["n2", "n3"] {
         assert!(cluster.run(&format!("recover {node} --merge")).contains("merged and verified"));

@@ -13,6 +13,7 @@ use super::{
     STATE,
     error::StorageError,
     job_rows::read_job,
+    payloads::{PIECES, piece_ids},
     transaction::{Database as _, Transaction},
 };
 
@@ -33,7 +34,9 @@ pub(super) fn copy_rows(
     let mut broken = Vec::new();
     for (table, _) in copying.objects("table").map_err(&error)? {
         match copying.rows(&table, "") {
-            Err(error) if error.is_damage() && matches!(table.as_str(), "finished" | "payloads") => broken.push(table),
+            Err(error) if error.is_damage() && matches!(table.as_str(), "finished" | "payloads" | PIECES) => {
+                broken.push(table)
+            }
             Err(error) if error.is_damage() && table == "live" && !live.is_empty() => copying.rest_of_live(live)?,
             copied => copied?,
         }
@@ -43,6 +46,9 @@ pub(super) fn copy_rows(
     }
     if broken.iter().any(|table| table == "payloads") {
         copying.rest_of_payloads(to)?;
+    }
+    if broken.iter().any(|table| table == PIECES) {
+        copying.rest_of_pieces(to)?;
     }
     copying.finish().map_err(error)
 }
@@ -163,6 +169,21 @@ impl<'a> Copying<'a> {
                     let empty = "insert into payloads values (?, ?, x'')";
                     self.tx.execute(empty, [id, job.payload_digest.cast_signed()]).map_err(&error)?;
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// A payload that lacks a piece no longer matches its digest.
+    fn rest_of_pieces(&self, to: &Connection) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(STATE);
+        let mut select = to.prepare("select id from payloads").map_err(&error)?;
+        for job in select.query_map([], |row| row.get::<_, i64>(0)).map_err(&error)? {
+            let job = job.map_err(&error)?;
+            let ids = piece_ids(job..=job);
+            match self.rows(PIECES, &format!("where id between {} and {}", ids.start(), ids.end())) {
+                Err(error) if error.is_damage() => {}
+                copied => copied?,
             }
         }
         Ok(())

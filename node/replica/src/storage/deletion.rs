@@ -17,7 +17,7 @@ use tokio_rusqlite::{
 };
 
 use super::{
-    dependents, expiries, retention,
+    dependents, expiries, payloads, retention,
     sqlite::delete_rows,
     sqlite::vacuum,
     transaction::{Database, Transaction},
@@ -350,9 +350,9 @@ fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()
         return Ok(());
     }
     dependents::remove(tx, gone.iter().map(|(_, job, _)| *job))?;
-    for table in ["finished", "payloads"] {
-        delete_rows(tx, table, gone.iter().map(|(_, job, _)| *job).collect())?;
-    }
+    let jobs = Vec::from_iter(gone.iter().map(|(_, job, _)| *job));
+    delete_rows(tx, "finished", jobs.clone())?;
+    payloads::delete(tx, jobs)?;
     delete_rows(tx, "finish_order", gone.iter().map(|(seq, _, _)| *seq).collect())?;
     let digest = gone.iter().fold(0, |sum: u64, (_, _, digest)| sum.wrapping_add(*digest));
     count_deleted(tx, gone.len() as u64, digest)

@@ -14,6 +14,7 @@ use super::{
     error::StorageError,
     expiries, job_blocks,
     job_rows::{self, read_job, read_whole},
+    payloads::{self, Layout},
     sqlite::{Inserts, delete_rows, read_with},
     transaction::{Database as _, Transaction},
 };
@@ -68,9 +69,8 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
             Err(error) if error.is_damage() => corrupt.push(JobId(id.cast_unsigned())),
             read => records.extend(read?),
         }
-        for sql in ["delete from live where id = ?", "delete from payloads where id = ?"] {
-            tx.execute(sql, [id]).map_err(StorageError::sqlite(STATE))?;
-        }
+        tx.execute("delete from live where id = ?", [id]).map_err(StorageError::sqlite(STATE))?;
+        payloads::delete(tx, vec![id]).map_err(StorageError::sqlite(STATE))?;
     }
     if !corrupt.is_empty() {
         deletion::delete_unread(tx, &corrupt).map_err(StorageError::sqlite(STATE))?;
@@ -80,10 +80,15 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
 
 fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
+    if records.format.has(Feature::PayloadPieces) {
+        payloads::allow_pieces(tx).map_err(&error)?;
+    }
+    let layout = Layout::of(tx).map_err(&error)?;
     // Most jobs of a short queue finish before they are written, and most payloads are short.
     let last_live: Option<i64> = tx.value("select max(id) from live").map_err(&error)?;
     let last_payload: Option<i64> = tx.value("select max(id) from payloads").map_err(&error)?;
     let mut live_gone = Vec::new();
+    let mut payloads_gone = Vec::new();
     let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
@@ -95,20 +100,17 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
         let is_apart = if job.payload_bytes() < PAYLOAD_ROW_BYTES_MIN {
             false
         } else if job.state.is_final() {
-            // A job that finishes before its first write needs no second row.
             records.format.has(Feature::PayloadStoredOnce)
-                && Some(id) <= last_payload
-                && job_rows::has_payload_row(tx, job)?
         } else {
             records.format.has(Feature::PayloadRows)
         };
-        let record = if is_apart { job_rows::write_head(tx, job) } else { job_rows::whole_record(tx, job) };
+        let record = if is_apart { job_rows::write_head(tx, layout, job) } else { job_rows::whole_record(tx, job) };
         let record = match record {
             Err(error) if error.is_damage() => job_rows::head(job),
             record => record?,
         };
         if !is_apart && Some(id) <= last_payload {
-            tx.execute("delete from payloads where id = ?", [id]).map_err(&error)?;
+            payloads_gone.push(id);
         }
         let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
         if job.state.is_final() {
@@ -124,6 +126,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
             live.add([id.into(), record, crc]).map_err(&error)?;
         }
     }
+    payloads::delete(tx, payloads_gone).map_err(&error)?;
     delete_rows(tx, "live", live_gone).map_err(&error)?;
     [live, finished, order].into_iter().try_for_each(Inserts::finish).map_err(&error)
 }

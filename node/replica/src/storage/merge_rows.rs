@@ -13,13 +13,14 @@ use super::{
     copy::Copying,
     error::StorageError,
     job_store,
+    payloads::{PIECES, piece_ids},
     repair::{Verdict, read_copy, repair},
     state_store::checked,
     transaction::Transaction,
 };
 use crate::group::Machine;
 
-const JOB_TABLES: [&str; 3] = ["live", "finished", "payloads"];
+const JOB_TABLES: [&str; 4] = ["live", "finished", "payloads", PIECES];
 
 const PROBES_MAX: i64 = 100_000;
 
@@ -37,7 +38,9 @@ pub(super) fn merge(
         if JOB_TABLES.contains(&name.as_str()) {
             Table { name: &name, key: "id", base, donors }.copy(&copying.tx)?;
             let later_jobs = format!("delete from {name} where id >= ?");
-            copying.tx.execute(&later_jobs, [next_job.0.cast_signed()]).map_err(&error)?;
+            let job = next_job.0.cast_signed();
+            let first_id = if name == PIECES { *piece_ids(job..=job).start() } else { job };
+            copying.tx.execute(&later_jobs, [first_id]).map_err(&error)?;
         } else if let Some(schema) = schemas.iter().find(|schema| schema.table == name) {
             Table { name: &name, key: schema.key, base, donors }.copy(&copying.tx)?;
         } else if name != "blocks" {
@@ -158,10 +161,11 @@ impl Table<'_> {
     /// A payload is checked later, together with its job.
     fn matches_checksum(&self, row: &[Value]) -> bool {
         match row {
+            _ if matches!(self.name, "payloads" | PIECES) => true,
             [.., Value::Blob(record), Value::Integer(crc)] => i64::from(crc32fast::hash(record)) == *crc,
             [_, Value::Blob(record)] => checked(record).is_ok(),
             [_] => true,
-            _ => self.name == "payloads",
+            _ => false,
         }
     }
 }

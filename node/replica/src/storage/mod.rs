@@ -27,6 +27,7 @@
 
 pub mod backup;
 mod checksum;
+mod compression;
 mod copy;
 mod damaged_files;
 mod deletion;
@@ -46,6 +47,7 @@ mod mark;
 pub mod merge;
 mod merge_rows;
 mod opening;
+mod payloads;
 mod record;
 pub mod recovery;
 pub mod repair;

@@ -25,6 +25,7 @@ use super::{
     error::StorageError,
     job_rows::{self, read_job},
     job_store,
+    payloads::{self, Layout},
     record::{Record, RowKey},
     sqlite::{blob, read_with},
     state_store::{CHECKSUM_BYTES, checked},
@@ -134,9 +135,10 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
         None => is_same_version(&tx, &remains, &copy)?.then_some(copy),
     };
     let Some(job) = verified else { return Ok(Verdict::Corrupt) };
-    let payload_row = tx.first_row("select 1 from payloads where id = ?", [id.0.cast_signed()], |_| Ok(()));
+    let payload_row = payloads::digest(&tx, id);
     let record = if payload_row.map_err(&error)?.is_some() && job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN {
-        job_rows::write_payload(&tx, &job)?;
+        let layout = Layout::of(&tx).map_err(&error)?;
+        payloads::replace(&tx, layout, &job).map_err(&error)?;
         job_rows::head(&job)
     } else {
         job_rows::whole_record(&tx, &job)?

@@ -12,6 +12,7 @@ use super::{
     error::StorageError,
     job_rows,
     job_store::COMPLETED,
+    payloads::Layout,
     record::{Record, RowKey},
     repair::{self, JOB_TABLES, TABLES},
     sqlite::{blob, drop_cache},
@@ -61,8 +62,9 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     }
     if !step.to_move.is_empty() {
         let tx = Transaction::begin(conn).map_err(StorageError::sqlite(STATE))?;
+        let layout = Layout::of(&tx).map_err(StorageError::sqlite(STATE))?;
         for job in &step.to_move {
-            repair::replace_job(&tx, job, &job_rows::write_head(&tx, job)?)?;
+            repair::replace_job(&tx, job, &job_rows::write_head(&tx, layout, job)?)?;
         }
         tx.commit().map_err(StorageError::sqlite(STATE))?;
     }

@@ -1,6 +1,6 @@
 //! Connections to SQLite: how they are configured, and how rows are read.
 
-use std::{sync::LazyLock, time::Duration};
+use std::{ops::RangeInclusive, sync::LazyLock, time::Duration};
 
 use tokio_rusqlite::rusqlite::{self, Connection, Row, ToSql, types::Value};
 
@@ -19,16 +19,12 @@ pub const STATE_CACHE_BYTES_MAX: u64 = 16 << 20;
 /// Enough to read a database from its beginning to its end, as a start does.
 const READ_CACHE_BYTES: u64 = 2 << 20;
 
-/// SQLite makes a checkpoint when the write-ahead log has so many pages of the default size. Commits wait behind its flush, whichever database it is
-/// for, so this is a fifth of SQLite's default.
-const CHECKPOINT_PAGES: i64 = 200;
+/// SQLite makes a checkpoint of a state database when its write-ahead log has so many pages. Commits of the log wait behind that
+/// flush, and each group has such a file, so this is a fifth of SQLite's default.
+const STATE_CHECKPOINT_PAGES: i64 = 200;
 
-/// The page size of a new log. Each flush rewrites a few pages, however little it adds, so small pages write less. Yet smaller
-/// ones would make large entries much slower.
-const LOG_PAGE_BYTES: i64 = 2048;
-
-/// The page size of the state database, and of a log that an earlier release has created.
-const DEFAULT_PAGE_BYTES: i64 = 4096;
+/// The same for the log. A checkpoint costs three flushes, so several batches of large payloads must share one.
+const LOG_CHECKPOINT_PAGES: i64 = 500;
 
 /// A write-ahead log that has grown beyond this is cut after its next checkpoint. A shorter one is reused, which is faster.
 const WAL_BYTES_KEPT: i64 = 32 << 20;
@@ -47,9 +43,6 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
         conn.pragma_update_and_check(None, pragma, value, |_| Ok(())).or_else(no_row).map_err(&error)
     };
     set("locking_mode", &"EXCLUSIVE")?;
-    if file != STATE {
-        set("page_size", &LOG_PAGE_BYTES)?;
-    }
     // Only a database that has no page yet can be made one that returns free pages (`deletion`). For an older one, this
     // has no effect: its free pages wait for the next jobs.
     if conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL {
@@ -57,8 +50,7 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     }
     set("journal_mode", &"WAL")?;
     set("synchronous", &synchronous)?;
-    let page_bytes: i64 = conn.value("pragma page_size").map_err(&error)?;
-    set("wal_autocheckpoint", &(CHECKPOINT_PAGES * DEFAULT_PAGE_BYTES / page_bytes))?;
+    set("wal_autocheckpoint", &if file == STATE { STATE_CHECKPOINT_PAGES } else { LOG_CHECKPOINT_PAGES })?;
     if file == STATE {
         set("journal_size_limit", &WAL_BYTES_KEPT)?;
         // Snapshots and backups have the pages as they are, so a deleted row must not stay in a page that is in use.
@@ -103,7 +95,7 @@ pub(super) fn checkpoint(conn: &Connection) -> Result<(), StorageError> {
 
 /// Switches the checkpoints that SQLite makes by itself. Without them, the file of the state database is frozen.
 pub(super) fn set_checkpoints(conn: &Connection, is_on: bool) -> Result<(), StorageError> {
-    let pages = if is_on { CHECKPOINT_PAGES } else { 0 };
+    let pages = if is_on { STATE_CHECKPOINT_PAGES } else { 0 };
     conn.pragma_update_and_check(None, "wal_autocheckpoint", pages, |_| Ok(())).map_err(StorageError::sqlite(STATE))
 }
 
@@ -136,7 +128,7 @@ pub(super) fn read_with<T>(
     db: &impl Database,
     sql: &str,
     values: Vec<Value>,
-    read: impl Fn(&Row<'_>) -> Result<T, StorageError>,
+    mut read: impl FnMut(&Row<'_>) -> Result<T, StorageError>,
 ) -> Result<Vec<T>, StorageError> {
     let records = db.with_statement(sql, |select| {
         select.query_map(rusqlite::params_from_iter(values), |row| Ok(read(row)))?.collect()
@@ -151,13 +143,22 @@ pub(super) fn blob<'a>(row: &'a Row<'_>, column: usize) -> Result<&'a [u8], Stor
 }
 
 /// Deletes the rows with these row ids, each run of consecutive ones with one statement.
-pub(super) fn delete_rows(tx: &Transaction<'_>, table: &str, mut ids: Vec<i64>) -> rusqlite::Result<()> {
+pub(super) fn delete_rows(tx: &Transaction<'_>, table: &str, ids: Vec<i64>) -> rusqlite::Result<()> {
+    delete_ranges(tx, table, &runs(ids))
+}
+
+/// Groups ids into runs of consecutive ones.
+pub(super) fn runs(mut ids: Vec<i64>) -> Vec<RangeInclusive<i64>> {
+    ids.sort_unstable();
+    ids.chunk_by(|one, next| next.abs_diff(*one) <= 1).map(|run| run[0]..=run[run.len() - 1]).collect()
+}
+
+pub(super) fn delete_ranges(tx: &Transaction<'_>, table: &str, ids: &[RangeInclusive<i64>]) -> rusqlite::Result<()> {
     if ids.is_empty() {
         return Ok(());
     }
-    ids.sort_unstable();
-    let runs = ids.chunk_by(|one, next| next.abs_diff(*one) <= 1).map(|run| [run[0], run[run.len() - 1]]);
-    tx.execute_each(&format!("delete from {table} where rowid between ? and ?"), runs)
+    let bounds = ids.iter().map(|range| [*range.start(), *range.end()]);
+    tx.execute_each(&format!("delete from {table} where rowid between ? and ?"), bounds)
 }
 
 /// Inserts or replaces rows of a table, many with one statement.
