@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_jobs::{Cancel, Claim, JobId, Op, Reply};
+use raftdeck_jobs::{Cancel, Claim, JobId, NewJob, Op, Reply, Submit};
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::{Body, Envelope, GroupId, Index, Membership, NodeId, Origin, ReadRound, Restart, StorageId, Term};
 use raftdeck_replica::{
@@ -144,15 +144,18 @@ fn many_jobs_in_flight_lengthen_the_interval_between_writes() {
     assert!(few >= 18 && (5..=8).contains(&many), "{few} writes with few jobs in flight, {many} with many");
 }
 
-#[test]
-fn claims_that_arrive_together_share_the_jobs_however_short_their_wait() {
+/// Submits so many jobs to each queue. Returns how many each claim gets, if all arrive in one round, ask for 8, and wait only 1 ms.
+fn shares(jobs: &[(&str, usize)], claimed_queues: [&str; 4]) -> [usize; 4] {
     let mut host = Host::with_retention(8 << 20, Retention::default());
-    (0..8).for_each(|_| _ = host.submit(10));
+    for (queue, count) in jobs {
+        let job = NewJob { handler: "echo".into(), queue: (*queue).into(), ..NewJob::default() };
+        host.ask(Proposal::of(Op::Submit(Submit::of(vec![job; *count]))).into());
+    }
     let tickets = [101, 102, 103, 104].map(Ticket);
-    for ticket in tickets {
+    for (ticket, queue) in tickets.into_iter().zip(claimed_queues) {
         let claim = Claim {
             worker: "w".into(),
-            queues: Vec::new(),
+            queues: vec![queue.into()],
             handlers: vec!["echo".into()],
             max_jobs: 8,
             lease_ms: 10_000,
@@ -163,9 +166,19 @@ fn claims_that_arrive_together_share_the_jobs_however_short_their_wait() {
     }
     host.scheduler.tick(2, false, 1, DISK);
     host.run();
-    let shares = tickets.map(|ticket| match &host.responses[&ticket] {
+    tickets.map(|ticket| match &host.responses[&ticket] {
         Ok(Answer::Applied(Applied { reply: group::Reply::Jobs(Reply::Claimed(jobs)), .. })) => jobs.len(),
         other => panic!("{other:?}"),
-    });
-    assert_eq!(shares, [2; 4]);
+    })
+}
+
+#[test]
+fn equal_claims_that_arrive_together_share_the_jobs() {
+    assert_eq!(shares(&[("a", 9)], ["a"; 4]), [3, 2, 2, 2]);
+    assert_eq!(shares(&[("a", 100)], ["a"; 4]), [8; 4]);
+}
+
+#[test]
+fn claims_for_other_queues_shrink_no_share() {
+    assert_eq!(shares(&[("a", 8), ("b", 1), ("c", 1), ("d", 1)], ["a", "b", "c", "d"]), [8, 1, 1, 1]);
 }

@@ -41,8 +41,6 @@ pub(super) struct LongPolls {
     by_end: BTreeSet<(u64, Ticket)>,
     by_call: BTreeMap<SessionCall, Ticket>,
     by_wish: WaitingClaims,
-    /// Those of this round that have found jobs. They begin to wait after its ticks, which would end a short wait.
-    arrived: Vec<(Ticket, LongPoll)>,
     /// There was nothing for those that wait, and nothing has changed since.
     are_settled: bool,
     /// The next tick looks for gone clients from this ticket on.
@@ -69,11 +67,6 @@ impl LongPolls {
         }
         self.waiting.insert(ticket, LongPoll { call, until_tick });
         self.are_settled = false;
-    }
-
-    /// Lets the next [`LongPolls::wake`] choose how many jobs a long poll gets.
-    pub(super) fn share(&mut self, ticket: Ticket, call: Call, until_tick: u64) {
-        self.arrived.push((ticket, LongPoll { call, until_tick }));
     }
 
     fn take(&mut self, ticket: Ticket) -> Option<LongPoll> {
@@ -139,12 +132,9 @@ impl LongPolls {
 
     /// Whether there may be something for a long poll that waits.
     pub(super) fn can_wake(&self, service: &State) -> bool {
-        !self.waiting.is_empty() && !self.are_settled && self.leave_jobs(service)
-    }
-
-    /// Whether the claims in flight leave a job, whatever they get.
-    pub(super) fn leave_jobs(&self, service: &State) -> bool {
-        service.jobs.has_more(self.in_flight().filter_map(|poll| poll.op.as_claim()))
+        !self.waiting.is_empty()
+            && !self.are_settled
+            && service.jobs.has_more(self.in_flight().filter_map(|poll| poll.op.as_claim()))
     }
 
     /// Takes out the long polls that are worth proposing now, behind the operations `ahead`.
@@ -154,9 +144,6 @@ impl LongPolls {
         ahead: &(impl Iterator<Item = &'a Op> + Clone),
         is_gone: &mut impl FnMut(Ticket) -> bool,
     ) -> Vec<(Ticket, Call)> {
-        for (ticket, poll) in std::mem::take(&mut self.arrived) {
-            self.wait(ticket, poll.call, poll.until_tick);
-        }
         let mut looked_at = 0;
         while !self.waiting.is_empty()
             && looked_at < AT_ONCE_MAX

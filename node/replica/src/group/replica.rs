@@ -17,6 +17,7 @@
 
 mod admission;
 mod proposals;
+mod sharing;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -103,6 +104,7 @@ pub struct Replica {
     reads: Reads,
     changes: membership::Changes,
     long_polls: LongPolls,
+    arrivals: sharing::Arrivals,
     retention: Retention,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
@@ -151,6 +153,7 @@ impl Replica {
             reads: Reads::default(),
             changes: membership::Changes::default(),
             long_polls: LongPolls::default(),
+            arrivals: sharing::Arrivals::default(),
             retention,
             comparison: Comparison::default(),
             disk_spaces,
@@ -319,6 +322,7 @@ impl Replica {
                 }
             }
         }
+        self.share_jobs(&mut proposals, now_ms);
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
         let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
         for (ticket, call) in woken {

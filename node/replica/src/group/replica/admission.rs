@@ -4,7 +4,7 @@ use raftdeck_machine::{At, Feature, Operation as _, SESSION_TTL_MS, SessionCall}
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
 use serde::{Deserialize, Serialize};
 
-use super::{Replica, proposals::Proposal};
+use super::{Replica, proposals::Proposal, sharing::can_share};
 use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, Reply, Ticket, log_codec};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +48,7 @@ impl Replica {
                 let index = Index(self.machine.applied());
                 effects.replies.push((ticket, Ok(Applied { index, reply: Reply::NO_JOBS })));
             }
-            // The end of this round shares the jobs among all claims. Otherwise the first would take several, and they would wait
-            // in its worker while others have none.
-            Ok(Admitted::ToLog) if wait_ticks > 0 && self.can_share(&call) => {
-                self.long_polls.share(ticket, call, until_tick)
-            }
+            Ok(Admitted::ToLog) if wait_ticks > 0 && can_share(&call) => self.arrivals.add(ticket, call, until_tick),
             Ok(Admitted::ToLog) => {
                 if wait_ticks > 0 {
                     self.long_polls.proposed(ticket, call.clone(), until_tick);
@@ -60,14 +56,6 @@ impl Replica {
                 self.join(proposals, now_ms, Some(ticket), call);
             }
         }
-    }
-
-    /// Whether a call is a claim whose share of the jobs can be chosen in this round. That of a session must enter the log as it
-    /// was sent.
-    fn can_share(&self, call: &Call) -> bool {
-        call.session.is_none()
-            && call.op.as_claim().is_some_and(|claim| claim.max_jobs > 1)
-            && self.long_polls.leave_jobs(self.machine.service())
     }
 
     /// Says what would become of a call if it were requested now. `unix_ms` is the wall clock.
