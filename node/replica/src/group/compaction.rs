@@ -36,6 +36,8 @@ const SILENT_TICKS: u64 = 100;
 /// A smaller write of the state database holds up no other write.
 const BEHIND_BYTES_MIN: usize = 4 << 20;
 
+const DELETED_BYTES_MAX: usize = 16 << 20;
+
 /// How much of the log and of the backlog is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
@@ -47,6 +49,8 @@ pub struct Retention {
     pub warm_bytes: u64,
     /// The state database is *behind* when its next write would have this many bytes. At twice as many, no entry is applied.
     pub behind_bytes: usize,
+    /// A write of the state database deletes at most so many bytes more than the jobs have that just finished.
+    pub deleted_bytes_max: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
     pub(super) hold: LogHold,
@@ -78,6 +82,7 @@ impl Retention {
             bytes,
             warm_bytes: bytes as u64 / 4,
             behind_bytes,
+            deleted_bytes_max: DELETED_BYTES_MAX,
             persisted: Index(0),
             hold: LogHold::NONE,
             unwritten_excess: 0,

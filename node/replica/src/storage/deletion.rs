@@ -26,9 +26,6 @@ use super::{
 /// A step looks at so many jobs more than have just finished, so deletion keeps up with any rate.
 const STEP_JOBS: usize = 2_000;
 
-/// A step deletes at most so many bytes more than the jobs have that just finished.
-const STEP_BYTES: usize = 16 << 20;
-
 /// Maximum of the free pages that one step returns to the file system. A page that is moved for it takes room in the
 /// write-ahead log first, so the step is smaller on a low disk.
 const STEP_PAGES: u32 = 2_000;
@@ -155,12 +152,13 @@ pub(super) fn step(
     meta: &Meta,
     written: &[Arc<Job>],
     returns_all: bool,
+    bytes_max: usize,
 ) -> rusqlite::Result<Step> {
     // SQLite searches its whole list of free pages for each page that it returns. With a gigabyte in that list, a step would take
     // seconds. So a large deletion waits until the pages of its last step are returned.
     let has_shrunk_first = free_pages(tx)? > SPARE_PAGES && shrink(tx, returns_all)?;
     let is_shrinking_behind = has_shrunk_first && free_pages(tx)? > SPARE_PAGES;
-    let mut budget = Budget { jobs: STEP_JOBS, bytes: if is_shrinking_behind { 0 } else { STEP_BYTES } };
+    let mut budget = Budget { jobs: STEP_JOBS, bytes: if is_shrinking_behind { 0 } else { bytes_max } };
     for job in written.iter().filter(|job| job.state.is_final()) {
         budget.jobs += 1;
         budget.bytes += job.payload_bytes() + job.end.result.len();

@@ -35,7 +35,7 @@ use super::{
     sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
     transaction::{Database, Transaction},
 };
-use crate::group::{Changes, Machine};
+use crate::group::{Changes, Machine, Retention};
 
 const SCHEMA: &str = "
     create table if not exists meta (
@@ -55,6 +55,8 @@ pub struct StateStore {
     pub retention: Arc<JobSettings>,
     /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
     pub returns_all_pages: bool,
+    /// See [`Retention::deleted_bytes_max`].
+    pub deleted_bytes_max: usize,
     /// Memory for pages of the database.
     pub cache_bytes: u64,
 }
@@ -306,7 +308,13 @@ impl StateStore {
     /// The state database of this directory.
     pub(super) fn new(storage_id: &str) -> StateStore {
         let (storage_id, retention) = (storage_id.into(), Arc::default());
-        StateStore { storage_id, retention, returns_all_pages: false, cache_bytes: STATE_CACHE_BYTES_MAX }
+        StateStore {
+            storage_id,
+            retention,
+            returns_all_pages: false,
+            deleted_bytes_max: Retention::default().deleted_bytes_max,
+            cache_bytes: STATE_CACHE_BYTES_MAX,
+        }
     }
 
     pub(super) fn storage_id(&self) -> &str {
@@ -332,7 +340,10 @@ impl StateStore {
         let error = StorageError::sqlite(STATE);
         let tx = Transaction::begin(conn).map_err(&error)?;
         let step = match read_meta(&tx)? {
-            Some(meta) => deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages).map_err(&error)?,
+            Some(meta) => {
+                deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages, self.deleted_bytes_max)
+                    .map_err(&error)?
+            }
             None => deletion::Step::default(),
         };
         tx.commit().map_err(&error)?;
@@ -361,8 +372,15 @@ impl StateStore {
         job_store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
-        let step = deletion::step(&tx, &self.retention, &changes.meta, &changes.records.jobs, self.returns_all_pages)
-            .map_err(&error)?;
+        let step = deletion::step(
+            &tx,
+            &self.retention,
+            &changes.meta,
+            &changes.records.jobs,
+            self.returns_all_pages,
+            self.deleted_bytes_max,
+        )
+        .map_err(&error)?;
         write_position(&tx, start, false).map_err(&error)?;
         tx.commit().map_err(&error)?;
         Self::return_space(conn, step)

@@ -76,6 +76,7 @@ impl<'a> Run<'a> {
         let count = if rng.random_bool(0.8) { 3 } else { 5 };
         let mut retention = Retention::new(10_000, KEPT_BYTES);
         retention.behind_bytes = KEPT_BYTES;
+        retention.deleted_bytes_max = WRITE_BYTES_MAX / 2;
         let disk_us = 50..=rng.random_range(200..10_000);
         // From the timing of a local cluster to that of `init`.
         let election_min_ms = [Timing::default().election_min_ms, 600, 1_200][(outcome.seed % 3) as usize];

@@ -23,8 +23,8 @@ const RETURN_MS_MAX: u64 = 90_000;
 const LOAD_EVERY_MS: u64 = 200;
 pub(super) const LIGHT_JOB_BYTES: usize = 100;
 
-/// What a replica needs beside its state database: the log, and two write-ahead logs.
-const LOG_BYTES: usize = 5 << 20;
+/// What a replica needs beside its state database: the log, and two write-ahead logs. That of the log takes 2 MiB.
+const LOG_BYTES: usize = 6 << 20;
 
 impl Run<'_> {
     pub(super) fn find_way_back(&mut self) -> Result<(), Violation> {
