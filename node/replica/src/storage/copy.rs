@@ -35,7 +35,7 @@ pub(super) fn copy_rows(
     for (table, _) in copying.objects("table").map_err(&error)? {
         match copying.rows(&table, "") {
             Err(error) if error.is_damage() && matches!(table.as_str(), "finished" | "payloads" | PIECES) => {
-                broken.push(table)
+                broken.push(table);
             }
             Err(error) if error.is_damage() && table == "live" && !live.is_empty() => copying.rest_of_live(live)?,
             copied => copied?,
