@@ -37,12 +37,14 @@ mod tests {
         for package in ["node", "node/sim", "shared", "tui"] {
             let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");
             let main = fs::read_to_string(folder.join("main.rs")).unwrap();
+            let manifest = fs::read_to_string(folder.with_file_name("Cargo.toml")).unwrap();
             for path in fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()) {
                 let has_root = ["mod.rs", "main.rs"].iter().any(|root| path.join(root).exists());
                 let is_module = has_root || path.extension().is_some_and(|extension| extension == "rs");
                 let name = path.file_stem().unwrap().to_str().unwrap();
                 let line = format!("mod {name};");
-                assert!(!is_module || name == "main" || main.contains(&line), "{package}/tests/main.rs lacks `{line}`");
+                let is_executable = name == "main" || manifest.contains(&format!("path = \"tests/{name}/main.rs\""));
+                assert!(!is_module || is_executable || main.contains(&line), "{package}/tests/main.rs lacks `{line}`");
             }
         }
     }

@@ -3,6 +3,7 @@
 //! The allocations are those of Rust code, the simulated disk included. SQLite's own are not counted.
 
 #[expect(dead_code, reason = "the tests of the scheduler use the rest")]
+#[path = "../host.rs"]
 mod host;
 
 use bytes::Bytes;
