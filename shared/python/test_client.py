@@ -234,7 +234,10 @@ def test_credentials_may_have_a_byte_order_mark_and_wrong_ones_are_named(own_clu
     subprocess.run([sys.executable, "-c", FORKS, address, "open", ca, cert, key], check=True, capture_output=True)
     secure.run("user", "add", "app", "--role", "submitter")
     token.write_text(secure.run("token", "create", "app"), "utf-8-sig")
-    for given in ({"token_file": token}, {"token": token.read_text("utf-8")}):
+    wide = [token.with_name(encoding) for encoding in ("utf-16-le", "utf-16-be")]
+    for file in wide:
+        file.write_text(token.read_text("utf-8"), file.name)
+    for given in ({"token": token.read_text("utf-8")}, *({"token_file": file} for file in (token, *wide))):
         with Client(address, ca=ca, **given) as client:
             assert client.get(client.submit("echo", "hi").id).payload == b"hi"
     for files, error in [

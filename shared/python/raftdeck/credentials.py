@@ -119,7 +119,10 @@ def _context(files: dict[str, str], pems: dict[str, str]) -> ssl.SSLContext:
 
 def _read(name: str, file: str | Path) -> bytes:
     try:
-        return Path(file).read_bytes().removeprefix(codecs.BOM_UTF8)
+        content = Path(file).read_bytes()
     except OSError as error:
         what = f"cannot read the {name.removesuffix('_file')} file: {error.strerror}"
         raise OSError(error.errno, what, str(file)) from None
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.decode("utf-16", errors="replace").encode()
+    return content.removeprefix(codecs.BOM_UTF8)
