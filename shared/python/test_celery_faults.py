@@ -184,6 +184,21 @@ def test_a_finished_task_keeps_no_key_and_is_not_sent_again(node, application, m
     assert not node.client.submit("echo", queue=job.queue, unique=job.unique_key).duplicate
 
 
+def test_the_search_for_a_repeated_message_needs_only_the_groups_of_its_queue(node, name, monkeypatch):
+    list_jobs = Client.jobs
+
+    def list_while_a_group_is_down(client, queue="", **options):
+        if not queue:
+            raise Unknown("a group has no leader")
+        return list_jobs(client, queue=queue, **options)
+
+    monkeypatch.setattr(Client, "jobs", list_while_a_group_is_down)
+    jobs = [wire.NewJob(queue=name + suffix, unique=wire.Unique(key="id//1")) for suffix in ("-a", "-b@3", "-c")]
+    for job in jobs[:2]:
+        node.client.submit("echo", queue=job.queue, unique=job.unique.key)
+    assert Publisher(Settings.parse([node.url], {}))._missing(jobs) == jobs[2:]
+
+
 def test_a_second_run_does_not_repeat_a_task_that_has_finished(node, application):
     own = application()
     own.start("-c", "2")

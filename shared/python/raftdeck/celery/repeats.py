@@ -25,8 +25,6 @@ FIRST_RUN_SENDS_WITHIN = 3600
 KEPT_KEYS_MAX = 100
 MISSES_MAX = 20
 
-Key = tuple[str, str]  # A unique key counts within its queue, and an exchange may route one message to several.
-
 
 class Sender:
     """A run of a task, or the end of a chord. A second run derives the same nonces as the first, as in release 0.4.0.
@@ -59,7 +57,7 @@ class Sender:
         is_of_workflow = task_id in self._workflow
         if not self._is_repeat or self._misses[is_of_workflow] >= MISSES_MAX:
             return False
-        is_found = key_of(job) in existing_keys(client, [job.unique.key])
+        is_found = not missing(client, [job])
         self._misses[is_of_workflow] += not is_found
         return is_found
 
@@ -91,25 +89,26 @@ def task_ids(signatures: object) -> Iterator[str]:
             yield from task_ids(part)
 
 
-def existing_keys(client: Client, wanted: list[str]) -> set[Key]:
-    """Returns those of some unique keys that a job has, finished or not."""
-    found: set[Key] = set()
+def missing(client: Client, jobs: list[wire.NewJob]) -> list[wire.NewJob]:
+    """Returns those whose unique key no job of their queue has, finished or not."""
+    existing = {
+        queue: _existing_keys(client, queue, [job.unique.key for job in jobs if job.queue == queue])
+        for queue in {job.queue for job in jobs}
+    }
+    return [job for job in jobs if job.unique.key not in existing[job.queue]]
+
+
+def _existing_keys(client: Client, queue: str, wanted: list[str]) -> set[str]:
+    found: set[str] = set()
     with suppress(Refused):  # This user may not list jobs.
         while wanted:
+            query = "unique:" + ",".join(wanted[: messages.KEYS_PER_QUERY])
             try:
-                jobs = client.jobs(query="unique:" + ",".join(wanted[: messages.KEYS_PER_QUERY]), limit=None)
+                jobs = client.jobs(queue=queue, query=query, limit=None)
             except (NotDone, Unknown):
                 if context.role() != Role.TASK:
                     raise
             else:
-                found.update((_without_partition(job.queue), job.unique_key) for job in jobs)
+                found.update(job.unique_key for job in jobs)
                 wanted = wanted[messages.KEYS_PER_QUERY :]
     return found
-
-
-def key_of(job: wire.NewJob) -> Key:
-    return _without_partition(job.queue), job.unique.key
-
-
-def _without_partition(queue: str) -> str:
-    return queue.partition("@")[0]
