@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 # The worker has told Celery already. `housekeeping` knows such jobs by their error.
 REVOKED = Outcome(End.CANCEL, error="revoked in Celery")
+SKIPPED = Outcome(End.CANCEL, error=f"{REVOKED.error} before its start")  # An earlier run of the task may go on.
 
 
 class Delivery:
@@ -90,4 +91,4 @@ class Delivery:
     def _final_outcome(self) -> Outcome:
         if outcome := self.unsent or self._rejection or self.outcome:
             return outcome
-        return REVOKED if str(self.message["headers"].get("id")) in state.revoked else DONE
+        return SKIPPED if str(self.message["headers"].get("id")) in state.revoked else DONE

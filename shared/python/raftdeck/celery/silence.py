@@ -6,18 +6,21 @@ in a key. The worker that gets the job next settles it with that outcome.
 
 import json
 from contextlib import suppress
-
-from grpc import StatusCode as Code
+from itertools import pairwise
 
 from ..caller import TIMEOUT
 from ..client import Client
 from ..errors import Error, Refused
 from ..leases import STARTED_STEP, End, Lease, Note, Outcome
+from .delivery import SKIPPED
 from .settings import Settings
 from .store import DAY, NOTICE, store_of
 
 # The job is postponed once for each of these numbers, by so many leases.
 WAITS = (1, 2, 4, 8)
+
+# A query for the jobs that cannot be running in a silent worker.
+NOT_SILENT = '!error:"lease expired: worker"'
 
 # Events in the history of a job.
 EXPIRED = "lease_expired"
@@ -42,13 +45,16 @@ def has_started_before(client: Client, lease: Lease) -> bool:
 
 
 def is_cancelled_since_claim(client: Client, lease: Lease) -> bool:
-    """Also if the job has been retried or deleted since."""
+    """Also if the job has been retried since. A deleted job may have ended in any way."""
     try:
         history = client.get(lease.job.id).history
-    except Refused as refusal:
-        return refusal.code == Code.NOT_FOUND
+    except Refused:
+        return False
     claimed_at_ms = lease.job.deadline_ms - lease.job.lease_ms
-    return any(event.what == CANCELLED and event.at_ms >= claimed_at_ms for event in history)
+    return any(
+        event.what == CANCELLED and event.at_ms >= claimed_at_ms and cause.note != SKIPPED.error
+        for cause, event in pairwise(history)
+    )
 
 
 class LateOutcomes:

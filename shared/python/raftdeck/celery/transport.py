@@ -34,6 +34,7 @@ from .delivery import Delivery
 from .messages import Message, queue_name
 from .publisher import OF_CLIENT, ProducerBatch, Publisher, batched
 from .settings import Settings, client_of, reportable, warn_of_ignored
+from .silence import NOT_SILENT
 from .store import store_of
 
 WAITING = ("available", "scheduled", "retryable")
@@ -86,7 +87,8 @@ class Channel(virtual.Channel):
 
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Cancels the tasks that wait."""
-        cancelled = self._transport.cluster.cancel_all(f'state:{",".join(WAITING)} queue:"{self._name(queue)}"').done
+        query = f'state:{",".join(WAITING)} queue:"{self._name(queue)}" {NOT_SILENT}'
+        cancelled = self._transport.cluster.cancel_all(query).done
         return cancelled + self._transport.publisher.delete_parked(self._name(queue))
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
@@ -188,7 +190,7 @@ class Channel(virtual.Channel):
         else:
             broadcasts.send(self._store, exchange, messages.encode(message))
             if is_control:
-                revokes.revoke(self._transport.settings, self._store, revokes.task_ids(message))
+                revokes.apply(self._transport.settings, self._store, message)
 
     def _route(self, exchange: str, routing_key: str) -> set[str]:
         """Returns the queues that get a message. The empty name stands for a broadcast."""

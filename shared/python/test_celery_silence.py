@@ -1,0 +1,69 @@
+"""Tests what operators and Celery's commands do to tasks that have lost their leases."""
+
+import os
+import signal
+
+import pytest
+from celery_workers import Application
+from local_cluster import until
+from raftdeck import wire
+
+
+class Site(Application):
+    def __init__(self, node, is_late=False):
+        super().__init__(f"{node.url}?lease=3", task_acks_late=is_late)
+        self.client = node.client
+
+    def running(self, result):
+        """Returns the newest job of a task, when its start is known."""
+        job = self.client.jobs(query=f"unique:{result.id}/*")[0].id
+        until(lambda: self.processes_of(job))
+        until(lambda: self.app.conf.task_acks_late or self.client.get(job).progress.steps)
+        return job
+
+    def processes_of(self, job):
+        return [int(pid) for _, pid, own in self.detailed_runs() if own == str(job)]
+
+    def is_first_run_alive(self, job):
+        return os.path.exists(f"/proc/{self.processes_of(job)[0]}")
+
+    def is_postponed(self, job):
+        """Waits until a worker has decided that."""
+        until(lambda: (own := self.client.get(job)).finished_at_ms or own.state == wire.JOB_STATE_SCHEDULED)
+        return not self.client.get(job).finished_at_ms
+
+    def discard_and_delete_one(self):
+        claim = wire.ClaimRequest(worker="other", queues=["celery"], handlers=["*"], max_jobs=1, lease_ms=60_000)
+        (job,) = self.client.call(claim).jobs
+        request = wire.FailRequest()
+        request.failures.add(lease=wire.LeaseRef(job=job.id, token=job.token), error="unknown", non_retryable=True)
+        self.client.call(request)
+        assert not self.client.delete(job.id)
+        return job.id
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_its_job(raftdeck_node, is_late):
+    with Site(raftdeck_node, is_late) as site:
+        client = site.client
+        worker = site.start("-c", "4")
+        results = {site.running(result): result for result in (site.task("hold").delay() for _ in range(4))}
+        os.killpg(worker.pid, signal.SIGSTOP)
+        until(lambda: client.count("available") == 4)
+        deleted = site.discard_and_delete_one()
+        purged, revoked, cancelled = (job for job in results if job != deleted)
+        client.pause("celery")
+        site.task("add", 1, 1).delay()
+        purge_count = site.app.control.purge()
+        results[revoked].revoke()
+        os.killpg(worker.pid, signal.SIGCONT)
+        until(lambda: results[revoked].id in str(site.app.control.inspect(["w0@test"]).revoked()))
+        client.resume("celery")
+        is_postponed = site.is_postponed(revoked)
+
+        client.cancel(cancelled)  # When its task has stopped, the worker has looked at the earlier jobs, too.
+        until(lambda: not site.is_first_run_alive(cancelled))
+        assert [site.is_first_run_alive(job) for job in (deleted, purged, revoked)] == [True] * 3
+        assert (purge_count, is_postponed) == (1, not is_late)
+        site.release()
+        until(lambda: all(site.app.AsyncResult(results[job].id).successful() for job in (deleted, purged, revoked)))
