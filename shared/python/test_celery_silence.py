@@ -4,8 +4,9 @@ import os
 import signal
 
 import pytest
+from celery import chord
 from celery_workers import Application
-from local_cluster import until
+from local_cluster import TIMEOUT, until
 from raftdeck import wire
 
 
@@ -67,3 +68,18 @@ def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_it
         assert (purge_count, is_postponed) == (1, not is_late)
         site.release()
         until(lambda: all(site.app.AsyncResult(results[job].id).successful() for job in (deleted, purged, revoked)))
+
+
+def test_a_terminated_run_leaves_its_chord_to_the_retry(raftdeck_node):
+    with Site(raftdeck_node) as site:
+        worker = site.start("-c", "2")
+        callback = chord([site.task("hold"), site.task("add", 1, 1)], site.task("text", 1, immutable=True)).delay()
+        part = site.running(callback.parent[0])
+        callback.parent[1].get(TIMEOUT)
+        worker.send_signal(signal.SIGSTOP)  # It must not see the job while that is cancelled.
+        site.client.terminate(part)
+        site.client.retry(part)
+        worker.send_signal(signal.SIGCONT)
+        until(lambda: not site.is_first_run_alive(part))
+        site.release()
+        assert callback.get(TIMEOUT) == "x"

@@ -14,6 +14,7 @@ from . import context
 class Run:
     lease: Lease
     is_muted: bool = False
+    is_superseded: bool = False  # Its job was cancelled and then retried.
 
 
 # By the delivery tag, because a job that has lost its lease may run here a second time.

@@ -8,6 +8,7 @@ import json
 from contextlib import suppress
 from itertools import pairwise
 
+from .. import jobs_pb2 as wire
 from ..caller import TIMEOUT
 from ..client import Client
 from ..errors import Error, Refused
@@ -25,6 +26,7 @@ NOT_SILENT = '!error:"lease expired: worker"'
 # Events in the history of a job.
 EXPIRED = "lease_expired"
 CANCELLED = "cancelled"
+RETRIED = "retried"
 
 STILL_RUNS = b"runs"
 STILL_RUNS_FOR = 60.0  # seconds
@@ -39,21 +41,17 @@ def has_started_before(client: Client, lease: Lease) -> bool:
         return False
     with suppress(Error):
         for event in reversed(client.get(lease.job.id).history):
-            if event.what in (EXPIRED, CANCELLED):
-                return event.what == EXPIRED  # Otherwise an operator has cancelled and retried it.
+            if event.what in (EXPIRED, RETRIED):
+                return event.what == EXPIRED  # Otherwise an operator wants it to run again.
     return True
 
 
-def is_cancelled_since_claim(client: Client, lease: Lease) -> bool:
-    """Also if the job has been retried since. A deleted job may have ended in any way."""
-    try:
-        history = client.get(lease.job.id).history
-    except Refused:
-        return False
+def is_cancelled_since_claim(job: wire.Job, lease: Lease) -> bool:
+    """Also if the job has been retried since."""
     claimed_at_ms = lease.job.deadline_ms - lease.job.lease_ms
     return any(
         event.what == CANCELLED and event.at_ms >= claimed_at_ms and cause.note != SKIPPED.error
-        for cause, event in pairwise(history)
+        for cause, event in pairwise(job.history)
     )
 
 
