@@ -70,6 +70,36 @@ def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_it
         until(lambda: all(site.app.AsyncResult(results[job].id).successful() for job in (deleted, purged, revoked)))
 
 
+def test_a_retry_runs_the_task_of_a_dead_worker_and_an_older_result_does_not_count(raftdeck_node):
+    with Site(raftdeck_node) as site:
+        client = site.client
+        site.app.backend.mark_as_done("reused", "of an earlier job")
+        worker = site.start("-c", "3")
+        callback = chord([site.task("hold"), site.task("add", 1, 1)], site.task("text", 1, immutable=True)).delay()
+        part = site.running(callback.parent[0])
+        reused, done = (site.running(site.task("hold", task_id=name).delay()) for name in ("reused", "done"))
+        site.kill(worker)
+        site.app.backend.mark_as_done("done", "of this job")
+        site.release()
+        site.start()
+        assert client.wait(done, TIMEOUT).state == wire.JOB_STATE_COMPLETED
+        assert site.is_postponed(part)
+        until(lambda: client.retry(part) and any(event.what == "retried" for event in client.get(part).history))
+        assert callback.get(TIMEOUT) == "x"
+        assert site.is_postponed(reused)
+        until(lambda: site.app.control.revoke("reused", terminate=True) or client.get(reused).finished_at_ms)
+        assert client.get(reused).state == wire.JOB_STATE_CANCELLED
+
+
+def test_an_older_result_does_not_hide_the_loss_of_a_process(raftdeck_node):
+    with Site(raftdeck_node) as site:
+        site.app.backend.mark_as_done("reused", "of an earlier job")
+        site.start()
+        job = site.running(site.task("hold", task_id="reused").delay())
+        os.kill(site.processes_of(job)[0], signal.SIGKILL)
+        assert site.client.wait(job, TIMEOUT).state == wire.JOB_STATE_DISCARDED
+
+
 def test_a_terminated_run_leaves_its_chord_to_the_retry(raftdeck_node):
     with Site(raftdeck_node) as site:
         worker = site.start("-c", "2")

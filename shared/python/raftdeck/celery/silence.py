@@ -5,6 +5,7 @@ in a key. The worker that gets the job next settles it with that outcome.
 """
 
 import json
+import math
 from contextlib import suppress
 from itertools import pairwise
 
@@ -24,6 +25,7 @@ WAITS = (1, 2, 4, 8)
 NOT_SILENT = '!error:"lease expired: worker"'
 
 # Events in the history of a job.
+CLAIMED = "claimed"
 EXPIRED = "lease_expired"
 CANCELLED = "cancelled"
 RETRIED = "retried"
@@ -32,18 +34,25 @@ STILL_RUNS = b"runs"
 STILL_RUNS_FOR = 60.0  # seconds
 
 
-def has_started_before(client: Client, lease: Lease) -> bool:
-    """Whether the task has started in a worker that has given no outcome."""
-    if lease.noted_in(STARTED_STEP) == lease.job.attempt:
-        return False  # Its worker has stopped it and given it back.
+def earlier_start(client: Client, lease: Lease) -> float | None:
+    """If the task has started in a worker that has given no outcome, returns the Unix time of that worker's claim.
+
+    The time is infinite if the job cannot be read.
+    """
+    started_in = lease.noted_in(STARTED_STEP)
+    if started_in == lease.job.attempt:
+        return None  # Its worker has stopped it and given it back.
     # Many waits push the expiry out of the job's history, and the start then looks like that of an older attempt.
     if not any(map(lease.is_noted_since_last_outcome, (STARTED_STEP, _step(WAITS[0])))):
-        return False
-    with suppress(Error):
-        for event in reversed(client.get(lease.job.id).history):
-            if event.what in (EXPIRED, RETRIED):
-                return event.what == EXPIRED  # Otherwise an operator wants it to run again.
-    return True
+        return None
+    try:
+        job = client.get(lease.job.id)
+    except Error:
+        return math.inf
+    if next((event.what for event in reversed(job.history) if event.what in (EXPIRED, RETRIED)), None) == RETRIED:
+        return None  # An operator wants it to run again.
+    claims = [event.at_ms for event in job.history if event.what == CLAIMED and event.attempt == started_in]
+    return max(claims, default=job.submitted_at_ms) / 1000
 
 
 def is_cancelled_since_claim(job: wire.Job, lease: Lease) -> bool:
