@@ -7,8 +7,11 @@ use raftdeck_machine::LogFormat;
 use raftdeck_raft::{Body, Envelope, GroupId, Index, Membership, NodeId, Origin, ReadRound, Restart, StorageId, Term};
 use raftdeck_replica::{
     group::{self, Applied, Input, Refused, Retention, Ticket},
-    scheduler::{Answer, Proposal, Scheduler},
-    storage::{new_machine, tasks::StateTask},
+    scheduler::{Answer, Proposal, Request, Scheduler},
+    storage::{
+        new_machine,
+        tasks::{Done, FileDone, FileTask, StateTask},
+    },
 };
 use raftdeck_shared::wire::DiskSpace;
 
@@ -52,7 +55,7 @@ fn backpressure_holds_only_new_data_up_to_half_of_the_room_in_the_log_and_drops_
 }
 
 #[test]
-fn the_database_is_thawed_when_the_caller_of_a_backup_has_left() {
+fn when_the_caller_of_a_backup_has_left_the_database_is_thawed_without_holding_up_submits() {
     let mut host = Host::new(1 << 20);
     let (ticket, sealed) = host.begin_backup();
     host.finished(sealed);
@@ -60,7 +63,40 @@ fn the_database_is_thawed_when_the_caller_of_a_backup_has_left() {
     assert!(host.state_task.is_none());
     assert!(matches!(host.responses.remove(&ticket), Some(Ok(Answer::Backup(_)))));
     host.run();
+    assert!(matches!(host.file_task.take(), Some(FileTask::Checkpoint)));
+
+    host.ask(Request::Backup);
+    for _ in 0..3 {
+        let ticket = host.submit(1_000);
+        host.end_state_tasks();
+        assert!(host.responses[&ticket].is_ok());
+    }
+    host.finished(Done::File(FileDone::Checkpointed));
     assert!(matches!(host.state_task, Some(StateTask::Thaw)));
+    assert!(host.file_task.is_none(), "the next backup waits for the thaw");
+    host.end_state_tasks();
+    assert!(matches!(host.file_task, Some(FileTask::Seal)));
+}
+
+#[test]
+fn writes_wait_before_they_take_the_space_that_a_checkpoint_needs() {
+    let mut host = Host::new(8 << 20);
+    let (backup, sealed) = host.begin_backup();
+    host.finished(sealed);
+    host.responses.remove(&backup);
+    host.run();
+    let tickets = [(); 4].map(|()| {
+        let ticket = host.submit(400_000);
+        host.end_state_tasks();
+        ticket
+    });
+    assert!(host.drive.file_bytes("state.db-wal").unwrap() < 600_000);
+    host.scheduler.tick(2_000, false, 1, DISK);
+    host.run();
+    assert!(!host.scheduler.replica().raft().may_lead(NodeId(1)), "a checkpoint that holds writes for 20 s hangs");
+    host.finished(Done::File(FileDone::Checkpointed));
+    host.end_state_tasks();
+    assert!(tickets.iter().all(|ticket| host.responses[ticket].is_ok()));
 }
 
 #[test]

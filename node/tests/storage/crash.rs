@@ -65,6 +65,10 @@ impl Files for Failing {
         self.files.connect(name)
     }
 
+    fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError> {
+        self.files.checkpoint_in_background(name)
+    }
+
     fn mark(&self) -> Result<Box<dyn MarkFile>, StorageError> {
         Ok(Box::new(FailingMark(self.files.mark()?, Arc::clone(&self.left))))
     }

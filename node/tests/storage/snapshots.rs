@@ -240,3 +240,36 @@ fn a_frozen_database_stays_as_it_is_under_large_writes_and_has_no_deleted_data()
     sealed::thaw(&opened.state).unwrap();
     assert_eq!(sealed.read_chunk(&files, 0).unwrap(), None);
 }
+
+#[test]
+fn a_checkpoint_in_the_background_waits_for_no_write_and_keeps_the_file_locked() {
+    let (home, opened) = with_entries(0);
+    let files = Directory::open(&home.data()).unwrap();
+    let frozen_bytes = sealed::freeze(&opened.state, &files).unwrap();
+    let writes = "create table t (v); insert into t values (randomblob(5000000)); begin; insert into t values ('open')";
+    opened.state.execute_batch(writes).unwrap();
+
+    files.checkpoint_in_background(STATE).unwrap();
+    assert!(files.size(STATE).unwrap().unwrap() > frozen_bytes + 4_900_000);
+    assert_eq!(files.size("state.db-shm").unwrap(), None);
+    if cfg!(target_os = "linux") {
+        let inode = std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(home.data().join(STATE)).unwrap());
+        let descriptors = std::fs::read_dir("/proc/self/fdinfo").unwrap().flatten();
+        let locks: String = descriptors.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
+        assert!(locks.lines().any(|lock| lock.contains("WRITE") && lock.contains(&format!(":{inode} "))), "{locks}");
+    }
+
+    opened.state.execute_batch("commit").unwrap();
+    sealed::thaw(&opened.state).unwrap();
+    let file_alone = files.connect_frozen(STATE).unwrap();
+    assert_eq!(file_alone.query_row("select sum(length(v)) from t", [], |row| row.get(0)), Ok(5_000_004));
+}
+
+#[test]
+fn a_checkpoint_that_cannot_open_its_database_leaves_the_work_to_the_thaw() {
+    let (home, opened) = with_entries(0);
+    let files = Directory::open(&home.data()).unwrap();
+    sealed::freeze(&opened.state, &files).unwrap();
+    files.write_at(STATE, 0, &[0xff; 100]).unwrap();
+    assert!(files.checkpoint_in_background(STATE).is_ok());
+}

@@ -37,8 +37,8 @@ impl Handover {
         self.task_ticks = 0;
     }
 
-    pub(super) fn is_state_hanging(&self, cx: &Context, allowance_ms: u64) -> bool {
-        self.task_ticks * cx.settings.tick_ms >= HANGING_MS + allowance_ms
+    pub(super) fn is_state_hanging(&self, cx: &Context) -> bool {
+        self.task_ticks * cx.settings.tick_ms >= HANGING_MS
     }
 
     pub(super) fn peer_is_unfit(&mut self, cx: &Context, peer: NodeId) {

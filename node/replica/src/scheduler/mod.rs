@@ -14,7 +14,7 @@
 //! | `admission` | which requests wait: for a batch, for a leader, or under backpressure |
 //! | `state_writes` | when the state database is written |
 //! | `retention` | which settings enter the log, and when finished jobs are deleted |
-//! | `sending`, `receiving` | snapshots and backups, and what is kept for them |
+//! | `sending`, `thawing`, `receiving` | snapshots and backups, and what is kept for them |
 //! | `archive_reads` | when old entries are read for a follower |
 //! | `space` | what may take the last disk space |
 //! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
@@ -47,6 +47,7 @@ mod sending;
 mod settings;
 mod space;
 mod state_writes;
+mod thawing;
 
 use std::collections::BTreeMap;
 
@@ -234,7 +235,7 @@ impl Scheduler {
             return;
         }
         self.has_ticked = true;
-        self.handover.count_ticks(count, self.in_flight.state);
+        self.handover.count_ticks(count, self.is_state_busy());
         let node = self.cx.raft().id();
         let readings = [Input::Clock(node, unix_ms), Input::DiskSpace(node, disk.is_low().then_some(disk))];
         let ticks =
@@ -410,6 +411,7 @@ impl Scheduler {
             FileDone::ChunkRead { to, id, chunk } => self.sending.chunk_read(cx, to, id, chunk),
             FileDone::Begun { meta, stored, state_bytes } => self.receiving.begun(cx, meta, stored, state_bytes),
             FileDone::Stored { id, stored } => self.receiving.stored(cx, id, stored),
+            FileDone::Checkpointed => self.sending.checkpointed(),
             FileDone::Discarded => {}
             FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
         }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     group::{Effects, Machine, Refused, Ticket},
-    storage::tasks::{LogTask, StateTask, Task},
+    storage::tasks::{FileTask, LogTask, StateTask, Task},
 };
 
 impl Scheduler {
@@ -87,7 +87,7 @@ impl Scheduler {
         let cx = &mut self.cx;
         self.resync.set_overdue(self.repairs.overdue(cx));
         self.repairs.ask_peers(cx);
-        self.sending.expire(cx);
+        self.sending.supervise(cx);
         self.state_writes.has_stuck_follower = self.sending.stuck_follower(cx).is_some();
         self.receiving.supervise(cx);
         self.handover.follow(cx, unfitness);
@@ -104,7 +104,7 @@ impl Scheduler {
     fn unfitness(&self) -> Option<&'static str> {
         if self.resync.is_corrupt() {
             Some("its state database is corrupt")
-        } else if self.handover.is_state_hanging(&self.cx, self.sending.thaw_allowance_ms()) {
+        } else if self.handover.is_state_hanging(&self.cx) {
             Some("its state database hangs")
         } else if !self.cx.disk.has_room_for(0) {
             Some("its disk is almost full")
@@ -113,10 +113,14 @@ impl Scheduler {
         }
     }
 
+    pub(super) fn is_state_busy(&self) -> bool {
+        self.in_flight.state || self.sending.holds_writes()
+    }
+
     /// Backpressure. While the state database is behind, its next write sets the pace. Otherwise each write would be larger than
     /// the last, and would hold up the flushes of the log for seconds.
     fn is_state_behind(&self) -> bool {
-        self.in_flight.state && self.cx.replica.is_state_behind()
+        self.is_state_busy() && self.cx.replica.is_state_behind()
     }
 
     /// A leader then holds the requests that add data. It does not hold claims, renewals and results, because leases run on.
@@ -151,17 +155,23 @@ impl Scheduler {
     }
 
     fn begin_tasks(&mut self, has_ticked: bool) {
-        if !self.in_flight.state
+        if !self.is_state_busy()
             && let Some(task) = self.next_state_task(has_ticked)
         {
             self.state_writes.note_task(&task);
             self.begin(Task::State(task));
         }
         if !self.in_flight.file
-            && let Some(task) = self.receiving.next_file_task().or_else(|| self.sending.next_file_task())
+            && let Some(task) = self.next_file_task()
         {
             self.begin(Task::File(task));
         }
+    }
+
+    fn next_file_task(&mut self) -> Option<FileTask> {
+        let task = self.receiving.next_file_task();
+        // The file of the database is about to be replaced.
+        if self.receiving.is_installing() { task } else { task.or_else(|| self.sending.next_file_task(&self.cx)) }
     }
 
     /// Writes take turns with all other work, so that neither starves under load.
@@ -181,7 +191,7 @@ impl Scheduler {
         if !cx.replica.awaited().is_empty() && cx.replica.is_state_usable() && !self.repairs.blocks_apply() {
             return Some(StateTask::LoadValues(cx.replica.awaited().to_vec()));
         }
-        if !self.sending.is_frozen()
+        if !self.sending.uses_file()
             && let Some(rewrite) = self.resync.next_task(cx)
         {
             return Some(rewrite);

@@ -18,7 +18,7 @@ use raftdeck_raft::{Chunk, Index, LogStart, NodeId, SnapshotId, SnapshotMeta};
 use raftdeck_shared::wire::MB;
 use tracing::{debug, info, warn};
 
-use super::{context::Context, request::Answer};
+use super::{context::Context, request::Answer, thawing::Thawing};
 use crate::{
     group::{Full, Input, LogHold, Refused, Ticket},
     storage::{
@@ -43,22 +43,19 @@ const BACKUP_WAIT_MS: u64 = UNUSED_MS + 5_000;
 /// A disk that is read more slowly hangs.
 const SEALED_BYTES_PER_MS_MIN: u64 = 1_000;
 
-/// A disk that makes a checkpoint more slowly hangs.
-const CHECKPOINT_BYTES_PER_MS_MIN: u64 = 20_000;
-
 /// Maximum of the requests for chunks that wait. A follower whose request is dropped asks again.
 const READS_MAX: usize = 64;
 
 /// The write-ahead log reaches this size without any snapshot.
 const USUAL_WAL_BYTES: u64 = 4 << 20;
 
-/// Claims wait for the checkpoint after a thaw, so a leader with followers keeps it to this, unless the snapshot is so large that it needs more.
+/// A long write-ahead log slows reads and the next start, so a leader with followers keeps it to this, unless the snapshot is so large that it needs more.
 const LEADER_WAL_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     frozen: Option<Frozen>,
-    must_thaw: bool,
+    thawing: Thawing,
     /// The core has asked for a snapshot as of this entry or a later one, and has not got one yet.
     wanted: Option<Index>,
     /// A backup that waits for the database, and since when.
@@ -138,8 +135,8 @@ impl Sending {
 
     /// A snapshot is not repeated while the database `is_shrinking`: the last may have been too large.
     pub(super) fn next_state_task(&mut self, cx: &Context, is_shrinking: bool) -> Option<StateTask> {
-        if std::mem::take(&mut self.must_thaw) {
-            return Some(StateTask::Thaw);
+        if self.thawing.is_active() {
+            return self.thawing.next_state_task();
         }
         if self.frozen.is_some() {
             return None;
@@ -157,15 +154,20 @@ impl Sending {
 
     pub(super) fn frozen(&mut self, bytes: u64) {
         self.snapshot_bytes = bytes;
+        self.wal_bytes = 0;
         self.frozen.as_mut().expect("nothing ends a freeze before it has begun").phase = Phase::Unsealed;
     }
 
-    pub(super) fn next_file_task(&mut self) -> Option<FileTask> {
+    pub(super) fn next_file_task(&mut self, cx: &Context) -> Option<FileTask> {
         if let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.phase == Phase::Unsealed) {
             frozen.phase = Phase::Sealing;
             return Some(FileTask::Seal);
         }
-        self.reads.pop_front()
+        self.thawing.next_file_task(self.wal_bytes, cx.spare_disk_bytes()).or_else(|| self.reads.pop_front())
+    }
+
+    pub(super) fn checkpointed(&mut self) {
+        self.thawing = Thawing::ThawDue;
     }
 
     /// Whether the database has stayed frozen since the seal in flight began.
@@ -238,8 +240,13 @@ impl Sending {
         }
     }
 
+    pub(super) fn supervise(&mut self, cx: &mut Context) {
+        self.expire(cx);
+        self.thawing.check_space(self.wal_bytes, cx.spare_disk_bytes());
+    }
+
     /// Thaws a database that nobody uses.
-    pub(super) fn expire(&mut self, cx: &mut Context) {
+    fn expire(&mut self, cx: &mut Context) {
         if let Some((ticket, _)) = self.backup.take_if(|(_, since_ms)| cx.now_ms - *since_ms >= BACKUP_WAIT_MS) {
             cx.respond(
                 ticket,
@@ -286,19 +293,23 @@ impl Sending {
         }
     }
 
-    /// How much longer than other tasks a thaw may take before this leader hands over. Only its archive continues the snapshot, so
-    /// the next leader would send another one, and end in the same thaw.
-    pub(super) fn thaw_allowance_ms(&self) -> u64 {
-        if self.is_frozen() || self.catching_up.is_empty() { 0 } else { self.wal_bytes / CHECKPOINT_BYTES_PER_MS_MIN }
+    pub(super) fn holds_writes(&self) -> bool {
+        self.thawing.holds_writes(self.wal_bytes)
     }
 
     pub(super) fn is_frozen(&self) -> bool {
         self.frozen.is_some()
     }
 
+    /// Whether a file task may have the database open.
+    pub(super) fn uses_file(&self) -> bool {
+        self.is_frozen() || self.thawing.is_active()
+    }
+
     /// A snapshot of the leader has replaced the file.
     pub(super) fn forget_database(&mut self, cx: &mut Context) {
         self.give_up(cx, Refused::AskAgain("its state was replaced by a snapshot".into()));
+        self.thawing = Thawing::Idle; // The new file was never frozen.
     }
 
     /// What the log keeps for the followers that depend on a snapshot.
@@ -347,7 +358,8 @@ impl Sending {
 
     fn thaw(&mut self) -> Option<Frozen> {
         self.reads.clear();
-        self.must_thaw |= self.frozen.is_some();
-        self.frozen.take()
+        let frozen = self.frozen.take()?;
+        self.thawing = Thawing::CheckpointDue;
+        Some(frozen)
     }
 }

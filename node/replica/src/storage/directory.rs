@@ -15,13 +15,14 @@ use std::{
 };
 
 use raftdeck_shared::groups::GROUPS_MAX;
-use tokio_rusqlite::rusqlite::{Connection, OpenFlags};
+use tokio_rusqlite::rusqlite::{self, Connection, OpenFlags};
 use tracing::warn;
 
 use super::{
     GENERATION, GroupFiles, INSTALLING, LOG, MARK, STATE,
     error::StorageError,
     mark::{FileMark, MarkFile},
+    sqlite::checkpoint_beside_writes,
 };
 
 /// The files of one node, by name. The simulator implements them in memory.
@@ -32,11 +33,19 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// The file cannot be opened.
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError>;
 
-    /// Opens a database, or makes it.
+    /// Opens a database, or makes it. It has no shared-memory file, and from its first use no other process can open it, not even
+    /// the `sqlite3` shell.
     ///
     /// # Errors
     /// The file cannot be opened. Whether it is a database is found out later.
     fn connect(&self, name: &str) -> Result<Connection, StorageError>;
+
+    /// Copies the write-ahead log of an open state database into its file, while another thread goes on using the database.
+    /// Whatever this leaves, the next checkpoint copies.
+    ///
+    /// # Errors
+    /// The disk failed.
+    fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError>;
 
     /// Opens the mark. On a real disk, this locks the directory.
     ///
@@ -119,6 +128,17 @@ fn name_owner(path: &Path, error: io::Error) -> io::Error {
         }
         _ => error,
     }
+}
+
+fn open_database(path: &Path) -> rusqlite::Result<Connection> {
+    // This VFS locks the file for the whole process, whose connections then share the index of the write-ahead log in memory.
+    let conn = Connection::open_with_flags_and_vfs(path, OpenFlags::default(), "unix-excl")?;
+    // On macOS, a plain fsync leaves the data in the cache of the drive. Rust's `sync_all` and `sync_data` flush that cache;
+    // SQLite does so only with these. They change nothing on Linux.
+    conn.execute_batch("pragma fullfsync = on; pragma checkpoint_fullfsync = on")?;
+    // Journals of statements and sorts would otherwise be files outside of the data directory.
+    conn.execute_batch("pragma temp_store = memory")?;
+    Ok(conn)
 }
 
 /// A real directory.
@@ -276,14 +296,20 @@ impl Files for Directory {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(source) => return Err(StorageError::Io { file: "data directory", source }),
         }
-        let error = |source| StorageError::Sqlite { file: "data directory", source };
-        let conn = Connection::open(path).map_err(error)?;
-        // On macOS, a plain fsync leaves the data in the cache of the drive. Rust's `sync_all` and `sync_data` flush that cache;
-        // SQLite does so only with these. They change nothing on Linux.
-        conn.execute_batch("pragma fullfsync = on; pragma checkpoint_fullfsync = on").map_err(error)?;
-        // Journals of statements and sorts would otherwise be files outside of the data directory.
-        conn.execute_batch("pragma temp_store = memory").map_err(error)?;
-        Ok(conn)
+        open_database(&path).map_err(|source| StorageError::Sqlite { file: "data directory", source })
+    }
+
+    fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError> {
+        // `connect` and `sync` close a descriptor, which would release the lock of the other connection.
+        let file = self.open_for_reading(name);
+        // The first read opens the write-ahead log.
+        let conn = open_database(&self.path.join(name))
+            .and_then(|conn| conn.execute_batch("select 1 from sqlite_schema limit 0").map(|()| conn));
+        match (file, conn) {
+            (Ok(file), Ok(conn)) => checkpoint_beside_writes(&conn, || file.sync_data()),
+            // No descriptor is free, or the schema is corrupt. Neither stops the connection that is open.
+            _ => Ok(()),
+        }
     }
 
     fn mark(&self) -> Result<Box<dyn MarkFile>, StorageError> {

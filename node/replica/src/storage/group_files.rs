@@ -37,6 +37,10 @@ impl<F: Deref<Target: Files> + Clone + Send + Sync + fmt::Debug> Files for Group
         self.files.connect(&self.name(name))
     }
 
+    fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError> {
+        self.files.checkpoint_in_background(&self.name(name))
+    }
+
     fn mark(&self) -> Result<Box<dyn MarkFile>, StorageError> {
         self.files.mark()
     }

@@ -4,7 +4,7 @@
 //! state as of one entry and does not change: it is *frozen*. The node goes on writing, to the write-ahead log alone.
 //!
 //! ```text
-//! freeze ──> seal: check every record, hash every chunk ──> read chunks ──> thaw
+//! freeze ──> seal: check every record, hash every chunk ──> read chunks ──> checkpoint in the background ──> thaw
 //! ```
 //!
 //! Invariants:

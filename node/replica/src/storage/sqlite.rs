@@ -1,6 +1,6 @@
 //! Connections to SQLite: how they are configured, and how rows are read.
 
-use std::{ops::RangeInclusive, sync::LazyLock, time::Duration};
+use std::{io, ops::RangeInclusive, sync::LazyLock, time::Duration};
 
 use tokio_rusqlite::rusqlite::{self, Connection, Row, ToSql, types::Value};
 
@@ -32,8 +32,7 @@ const WAL_BYTES_KEPT: i64 = 32 << 20;
 /// The number of the mode `INCREMENTAL` of `auto_vacuum`.
 const INCREMENTAL: i64 = 2;
 
-/// Configures a new connection. `locking_mode` comes before `journal_mode`: then no shared-memory file exists,
-/// and no other process, not even the `sqlite3` shell, can open the file beside the node.
+/// Configures a new connection.
 pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) -> Result<(), StorageError> {
     let version = rusqlite::version_number();
     assert!(version >= SQLITE_VERSION_MIN, "SQLite {version} is older than {SQLITE_VERSION_MIN}");
@@ -42,7 +41,10 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     let set = |pragma, value: &dyn ToSql| {
         conn.pragma_update_and_check(None, pragma, value, |_| Ok(())).or_else(no_row).map_err(&error)
     };
-    set("locking_mode", &"EXCLUSIVE")?;
+    // A state database must admit the connection of `checkpoint_beside_writes`.
+    if file != STATE {
+        set("locking_mode", &"EXCLUSIVE")?;
+    }
     // Only a database that has no page yet can be made one that returns free pages (`deletion`). For an older one, this
     // has no effect: its free pages wait for the next jobs.
     if conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL {
@@ -91,6 +93,29 @@ pub(super) fn checkpoint(conn: &Connection) -> Result<(), StorageError> {
     let busy: i64 =
         conn.query_row("pragma wal_checkpoint(truncate)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
     if busy == 0 { Ok(()) } else { Err(StorageError::InUse(STATE)) }
+}
+
+/// Copies the write-ahead log of a state database while another connection writes. Each pass copies what was written during the one
+/// before, until little is left or the passes no longer gain on the writer.
+///
+/// SQLite flushes the file only when it has copied everything. Without `flush`, the writer's next checkpoint would wait for all passes.
+pub(super) fn checkpoint_beside_writes(
+    conn: &Connection,
+    flush: impl Fn() -> io::Result<()>,
+) -> Result<(), StorageError> {
+    let mut pages_before = 0;
+    let mut pages_of_last_pass = i64::MAX;
+    loop {
+        let pages = conn.query_row("pragma wal_checkpoint(passive)", [], |row| row.get(2));
+        let pages: i64 = pages.map_err(StorageError::sqlite(STATE))?;
+        flush().map_err(StorageError::io(STATE))?;
+        let pages_of_pass = pages - pages_before;
+        if pages_of_pass <= STATE_CHECKPOINT_PAGES || pages_of_pass > pages_of_last_pass / 2 {
+            return Ok(());
+        }
+        pages_before = pages;
+        pages_of_last_pass = pages_of_pass;
+    }
 }
 
 /// Switches the checkpoints that SQLite makes by itself. Without them, the file of the state database is frozen.

@@ -203,7 +203,6 @@ pub(super) struct Head {
 pub(super) fn is_empty(files: &dyn Files) -> bool {
     let ask = |conn: Connection| -> rusqlite::Result<bool> {
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-        conn.execute_batch("pragma locking_mode = exclusive")?;
         let mut tables = conn.prepare("select name from sqlite_schema where type = 'table'")?;
         for table in tables.query_map([], |row| row.get::<_, String>(0))? {
             let sql = match table?.as_str() {

@@ -174,6 +174,8 @@ pub enum FileTask {
         sealed: Arc<Sealed>,
         offset: u64,
     },
+    /// Copy most of the write-ahead log of the frozen state database, so that [`StateTask::Thaw`] is short.
+    Checkpoint,
     /// Begin or continue to receive a snapshot.
     Begin(SnapshotMeta),
     Store(Chunk),
@@ -197,6 +199,7 @@ pub enum FileDone {
         id: SnapshotId,
         chunk: Option<Chunk>,
     },
+    Checkpointed,
     /// `state_bytes` is the size of the state database that the snapshot will replace.
     Begun {
         meta: SnapshotMeta,
@@ -327,6 +330,7 @@ impl GroupDisk<'_> {
             FileTask::ReadChunk { to, sealed, offset } => {
                 FileDone::ChunkRead { to, id: sealed.id, chunk: sealed.read_chunk(files, offset).ok().flatten() }
             }
+            FileTask::Checkpoint => files.checkpoint_in_background(STATE).map(|()| FileDone::Checkpointed)?,
             FileTask::Begin(meta) => {
                 let stored = snapshot::begin(files, &meta, self.chunk_bytes)?;
                 FileDone::Begun { meta, stored, state_bytes: self.size(STATE)? + self.wal_bytes()? }

@@ -63,7 +63,9 @@ pub(super) struct Transaction<'a> {
 impl Transaction<'_> {
     #[expect(clippy::disallowed_methods, reason = "this is the one place where a transaction begins")]
     pub(super) fn begin(conn: &Connection) -> rusqlite::Result<Transaction<'_>> {
-        Ok(Transaction { inner: conn.unchecked_transaction()?, failure: OnceCell::new() })
+        // A checkpoint in the background may hold the write lock for a moment. SQLite waits for it only before the first read.
+        let inner = rusqlite::Transaction::new_unchecked(conn, rusqlite::TransactionBehavior::Immediate)?;
+        Ok(Transaction { inner, failure: OnceCell::new() })
     }
 
     /// Runs `write` in a transaction of its own, and commits it.

@@ -56,7 +56,7 @@ pub(super) fn flip_job(conn: &Connection, job: i64) -> rusqlite::Result<bool> {
 fn after_checkpoint<T>(drive: &Drive, read: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> rusqlite::Result<T> {
     drive.reopen();
     let read = drive.connect(STATE).and_then(|conn| {
-        conn.execute_batch("pragma locking_mode = exclusive; pragma wal_checkpoint(truncate)")?;
+        conn.execute_batch("pragma wal_checkpoint(truncate)")?;
         read(&conn)
     });
     drive.kill();

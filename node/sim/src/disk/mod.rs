@@ -167,7 +167,6 @@ impl Disk {
         self.drive.reopen();
         let put_back = || -> rusqlite::Result<usize> {
             let conn = self.drive.connect(LOG)?;
-            conn.pragma_update(None, "locking_mode", "exclusive")?;
             let places = vec!["?"; row.len()].join(", ");
             conn.execute(&format!("insert or replace into entries values ({places})"), params_from_iter(row))
         };

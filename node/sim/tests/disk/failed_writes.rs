@@ -92,7 +92,6 @@ fn rows_after_exit(drive: &Drive) -> Vec<(String, Vec<Value>)> {
     let mut all = Vec::new();
     for file in [LOG, STATE] {
         let conn = copy.connect(file).unwrap();
-        conn.execute_batch("pragma locking_mode = exclusive").unwrap();
         let mut tables = conn.prepare("select name from sqlite_schema where type = 'table' order by name").unwrap();
         for table in tables.query_map([], |row| row.get::<_, String>(0)).unwrap().map(Result::unwrap) {
             let mut select = conn.prepare(&format!("select * from {table}")).unwrap();

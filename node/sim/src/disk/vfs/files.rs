@@ -34,6 +34,11 @@ impl Files for Drive {
         Drive::connect(self, name).map_err(|source| StorageError::Sqlite { file: "data directory", source })
     }
 
+    /// These files allow one connection, so its next checkpoint copies everything.
+    fn checkpoint_in_background(&self, _name: &str) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     fn mark(&self) -> Result<Box<dyn MarkFile>, StorageError> {
         let mark = Drive::mark(self, MARK).map_err(|source| StorageError::Io { file: "mark", source })?;
         Ok(Box::new(mark))

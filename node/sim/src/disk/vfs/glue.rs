@@ -54,7 +54,10 @@ pub(super) fn connect(number: u64, file: &str) -> rusqlite::Result<Connection> {
     static REGISTERED: Once = Once::new();
     REGISTERED.call_once(|| sqlite_vfs::register(NAME, FileSystem, false).expect("SQLite accepts the file system"));
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    Connection::open_with_flags_and_vfs(format!("/{number}/{file}"), flags, NAME)
+    let conn = Connection::open_with_flags_and_vfs(format!("/{number}/{file}"), flags, NAME)?;
+    // Otherwise a write-ahead log needs shared memory, which this file system lacks.
+    conn.execute_batch("pragma locking_mode = exclusive")?;
+    Ok(conn)
 }
 
 /// The node has a connection already, so the file system is registered.
