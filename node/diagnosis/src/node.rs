@@ -119,11 +119,18 @@ fn slow_commits(sample: &NodeSample) -> Option<Problem> {
     (ms >= SLOW_COMMIT_MS).then(|| Kind::SlowCommits.problem(sample.node, format!("commits take {ms} ms")))
 }
 
-fn slow_links(sample: &NodeSample) -> impl Iterator<Item = Problem> {
+fn slow_links(sample: &NodeSample) -> Vec<Problem> {
     // A cluster across regions has raised its timeouts for the latency that it expects.
     let limit_ms = SLOW_ROUND_TRIP_MS.max(sample.election_timeout_ms / 10);
-    let slow = sample.median_round_trips_ms.iter().filter(move |(_, ms)| **ms >= limit_ms);
-    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("high latency: a round trip takes {ms} ms")))
+    let measured = &sample.median_round_trips_ms;
+    if measured.len() > 1
+        && let Some(ms) = measured.values().min().filter(|ms| **ms >= limit_ms)
+    {
+        let detail = format!("high latency to all its followers: a round trip takes {ms} ms or more");
+        return vec![Kind::SlowLink.problem(sample.node, detail)];
+    }
+    let slow = measured.iter().filter(|(_, ms)| **ms >= limit_ms);
+    slow.map(|(peer, ms)| Kind::SlowLink.problem(*peer, format!("high latency: a round trip takes {ms} ms"))).collect()
 }
 
 fn clock_skew(sample: &NodeSample) -> Option<Problem> {

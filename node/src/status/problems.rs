@@ -147,7 +147,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
     // Slow motion is intended. A commit may wait for one round trip, and take another.
     let intended_ms = 4 * context.cluster.timing.message_delay_ms;
     let unintended_ms = |latency| median_ms(latency).saturating_sub(intended_ms);
-    let round_trip = |peer: u64| (peer, unintended_ms(context.links.recent_round_trips(NodeId(peer))));
+    let round_trip = |peer: u64| Some((peer, unintended_ms(Some(context.links.recent_round_trips(NodeId(peer))?))));
     let validity = source.tls.as_ref().map(|tls| tls.expires().duration_since(SystemTime::now()).unwrap_or_default());
     Some(NodeSample {
         node: context.node.0,
@@ -157,7 +157,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
         pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
         median_commit_ms: unintended_ms(context.latencies.commit.statistics()),
-        median_round_trips_ms: context.book.known().iter().map(|peer| round_trip(peer.node)).collect(),
+        median_round_trips_ms: context.book.known().iter().filter_map(|peer| round_trip(peer.node)).collect(),
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
         backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),

@@ -6094,6 +6094,9 @@ pub struct HeartbeatRequest {
     pub read: u64,
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<StateHash>,
+    /// by a monotonic clock of the sender; 0 from releases before 0.5.0
+    #[prost(uint64, tag = "4")]
+    pub sent_us: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {
@@ -6105,6 +6108,9 @@ pub struct HeartbeatReply {
     pub damaged: bool,
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<StateHash>,
+    /// the last sent_us of this peer, plus the time since it arrived; 0: unknown
+    #[prost(uint64, tag = "4")]
+    pub echo_us: u64,
 }
 /// Replicas that have applied the same entries must have the same hash, if the hashes have the same format.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -79,6 +79,12 @@ fn slow_link() {
 }
 
 #[test]
+fn a_leader_whose_links_are_all_slow_is_named_instead_of_its_followers() {
+    let sample = NodeSample { node: 1, median_round_trips_ms: [(2, 130), (3, 120)].into(), ..NodeSample::default() };
+    assert_eq!(Vec::from_iter(sample.problems().iter().map(|problem| problem.node)), [1]);
+}
+
+#[test]
 fn clock_skew() {
     assert_eq!(of_node(&NodeSample { clock_ahead_ms: -3_000, ..NodeSample::default() }), [Kind::ClockSkew]);
 }

@@ -56,11 +56,16 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
         }
         Body::Heartbeat { commit, read, state } => {
             let state = state.map(state_to_wire);
-            raft_message::Body::HeartbeatRequest(wire::HeartbeatRequest { commit: commit.0, read: read.0, state })
+            raft_message::Body::HeartbeatRequest(wire::HeartbeatRequest {
+                commit: commit.0,
+                read: read.0,
+                state,
+                sent_us: 0,
+            })
         }
         Body::HeartbeatReply { read, damaged, state } => {
             let state = state.map(state_to_wire);
-            raft_message::Body::HeartbeatReply(wire::HeartbeatReply { read: read.0, damaged, state })
+            raft_message::Body::HeartbeatReply(wire::HeartbeatReply { read: read.0, damaged, state, echo_us: 0 })
         }
         Body::Repair(repair) => return wire::RaftMessage { repair, ..head },
         Body::TimeoutNow => raft_message::Body::TimeoutNow(wire::TimeoutNow {}),

@@ -31,10 +31,7 @@ use raftdeck_shared::{
 use raftdeck_types::duration::millis;
 use tracing::{info, warn};
 
-use super::tap::Tap;
-
-/// Pause between two measurements of a round trip: by then, the answers to earlier heartbeats have come.
-const MEASURED_EVERY: Duration = Duration::from_secs(1);
+use super::{round_trip::RoundTripTimer, tap::Tap};
 
 /// A peer that is unreachable for so long does not just restart.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
@@ -51,8 +48,7 @@ struct Link {
     warned: Option<(Instant, ProblemCause)>,
     problem: Option<Problem>,
     heard_at: Option<Instant>,
-    /// When the last heartbeat left whose round trip is measured, and whether its answer has come.
-    asked: Option<(Instant, bool)>,
+    timer: RoundTripTimer,
     round_trips: Latency,
     /// Attempts to connect that have failed.
     failures: u64,
@@ -66,6 +62,7 @@ pub struct Links {
     pub(super) free_space: Arc<FreeSpace>,
     pub(crate) tap: Tap,
     timing: Timing,
+    started: Instant,
     links: Mutex<BTreeMap<NodeId, Link>>,
 }
 
@@ -73,7 +70,15 @@ impl Links {
     /// All links are down.
     #[must_use]
     pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>, timing: Timing) -> Links {
-        Links { faults, observer, free_space, tap: Tap::new(), timing, links: Mutex::default() }
+        Links {
+            faults,
+            observer,
+            free_space,
+            tap: Tap::new(),
+            timing,
+            started: Instant::now(),
+            links: Mutex::default(),
+        }
     }
 
     /// The state of a link, and the time since its last message.
@@ -121,27 +126,30 @@ impl Links {
         }));
     }
 
-    /// A heartbeat leaves.
-    pub(super) fn asked(&self, peer: NodeId) {
-        let mut links = self.links.lock().expect("no holder panics");
-        let asked = &mut links.entry(peer).or_default().asked;
-        if asked.is_none_or(|(at, _)| at.elapsed() >= MEASURED_EVERY) {
-            *asked = Some((Instant::now(), false));
-        }
-    }
-
-    /// The answer to a heartbeat came.
-    pub(super) fn answered(&self, peer: NodeId) {
+    /// Adds the timestamps that measure the round trip.
+    pub(super) fn stamp(&self, peer: NodeId, messages: &mut [RaftMessage]) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
-        if let Some((at, has_answer @ false)) = &mut link.asked {
-            *has_answer = true;
-            link.round_trips.record([at.elapsed()], None);
+        let now_us = self.now_us();
+        for body in messages.iter_mut().filter_map(|message| message.body.as_mut()) {
+            link.timer.stamp(body, now_us);
         }
     }
 
-    pub(super) fn heard(&self, peer: NodeId) {
-        self.links.lock().expect("no holder panics").entry(peer).or_default().heard_at = Some(Instant::now());
+    pub(super) fn heard(&self, peer: NodeId, messages: &[RaftMessage]) {
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        link.heard_at = Some(Instant::now());
+        let now_us = self.now_us();
+        for body in messages.iter().filter_map(|message| message.body.as_ref()) {
+            if let Some(round_trip) = link.timer.read(body, now_us) {
+                link.round_trips.record([round_trip], None);
+            }
+        }
+    }
+
+    fn now_us(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
     /// Why a peer stays unreachable, or that it is too far.

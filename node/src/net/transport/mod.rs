@@ -11,6 +11,7 @@ mod delay_line;
 mod links;
 mod peer_queues;
 mod receiver;
+mod round_trip;
 mod sender;
 mod tap;
 

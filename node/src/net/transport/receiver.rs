@@ -17,7 +17,6 @@ use raftdeck_shared::{
         self, DiskSpace,
         peer_frame::Frame,
         peer_server::{Peer, PeerServer},
-        raft_message::Body,
     },
 };
 use tokio::{
@@ -196,7 +195,7 @@ async fn read(
         if links.faults.stops(Way::In, from, batch.messages.len()) {
             continue;
         }
-        links.heard(from);
+        links.heard(from, &batch.messages);
         links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
         // Release 0.1 sends only its hybrid clock.
         let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };
@@ -204,9 +203,6 @@ async fn read(
             for handle in handles {
                 handle.disk_space_read(from, batch.low_disk).await;
             }
-        }
-        if batch.messages.iter().any(|message| matches!(message.body, Some(Body::HeartbeatReply(_)))) {
-            links.answered(from);
         }
         for message in batch.messages {
             match decode(message, storage) {

@@ -226,7 +226,11 @@ async fn send_until_broken(
     let why = loop {
         let messages = tokio::select! {
             first = next(&mut first, waiting) => match first {
-                Some(first) => apply_link_fault(peer, links, gather(first, waiting), &mut line),
+                Some(first) => {
+                    let mut messages = gather(first, waiting);
+                    links.stamp(peer, &mut messages);
+                    apply_link_fault(peer, links, messages, &mut line)
+                }
                 None => break String::new(),
             },
             () = line.due() => {
@@ -305,9 +309,6 @@ async fn send(
 ) -> Result<(), String> {
     if links.faults.stops(Way::Out, peer, messages.len()) {
         return Ok(());
-    }
-    if messages.iter().any(|message| matches!(message.body, Some(Body::HeartbeatRequest(_)))) {
-        links.asked(peer);
     }
     let now = links.observer.now();
     let clock_ms = links.faults.clock(wall_ms());

@@ -1,0 +1,72 @@
+//! Measures the round trip to one peer with timestamps in heartbeats. On a slow link several heartbeats travel at once, so a reply
+//! must say what it answers. The time that the peer takes to reply does not count, and the two clocks need not agree.
+
+use std::time::Duration;
+
+use raftdeck_shared::wire::raft_message::Body;
+
+/// Pause between two measurements, so that a burst of heartbeats for reads does not outweigh all other times.
+const PAUSE_US: u64 = 1_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct RoundTripTimer {
+    last_heartbeat: Option<Arrival>,
+    next_measurement_us: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Arrival {
+    /// By the clock of the peer.
+    sent_us: u64,
+    arrived_us: u64,
+}
+
+impl RoundTripTimer {
+    pub(super) fn stamp(&self, outgoing: &mut Body, now_us: u64) {
+        match (outgoing, self.last_heartbeat) {
+            (Body::HeartbeatRequest(request), _) => request.sent_us = now_us,
+            (Body::HeartbeatReply(reply), Some(last)) => {
+                reply.echo_us = last.sent_us.saturating_add(now_us - last.arrived_us);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns a measurement, if one is due.
+    pub(super) fn read(&mut self, incoming: &Body, now_us: u64) -> Option<Duration> {
+        match incoming {
+            Body::HeartbeatRequest(request) if request.sent_us > 0 => {
+                self.last_heartbeat = Some(Arrival { sent_us: request.sent_us, arrived_us: now_us });
+                None
+            }
+            Body::HeartbeatReply(reply) if reply.echo_us > 0 && now_us >= self.next_measurement_us => {
+                self.next_measurement_us = now_us + PAUSE_US;
+                now_us.checked_sub(reply.echo_us).map(Duration::from_micros)
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::{HeartbeatReply, HeartbeatRequest};
+
+    use super::*;
+
+    #[test]
+    fn later_heartbeats_and_the_clock_of_the_peer_do_not_change_a_measurement() {
+        let mut leader = RoundTripTimer::default();
+        let mut follower = RoundTripTimer::default();
+        let heartbeats = [1_000, 51_000, 101_000].map(|now_us| {
+            let mut heartbeat = Body::HeartbeatRequest(HeartbeatRequest::default());
+            leader.stamp(&mut heartbeat, now_us);
+            heartbeat
+        });
+        follower.read(&heartbeats[0], 9_000_000);
+        let mut reply = Body::HeartbeatReply(HeartbeatReply::default());
+        assert_eq!(leader.read(&reply, 102_000), None, "an older release has no timestamps");
+        follower.stamp(&mut reply, 9_007_000);
+        assert_eq!(leader.read(&reply, 208_000), Some(Duration::from_millis(200)));
+    }
+}
