@@ -101,10 +101,14 @@ impl ConfigSources {
             return None;
         }
         let own = self.file_settings();
-        let files = self.files_of_peers().chain([(leader, &own)]).filter(|(node, _)| voters.contains(node));
-        let agreed =
-            ClusterSettings::agreed(&Vec::from_iter(files.map(|(_, file)| file)), voters.len(), self.stored.as_ref());
-        agreed.filter(|agreed| self.stored.as_ref() != Some(agreed))
+        let vote = |nodes: &BTreeSet<NodeId>| {
+            let files = self.files_of_peers().chain([(leader, &own)]).filter(|(node, _)| nodes.contains(node));
+            ClusterSettings::agreed(&Vec::from_iter(files.map(|(_, file)| file)), nodes.len(), self.stored.as_ref())
+        };
+        // With several groups, the voters of group 1 may be a minority of the nodes, and change by themselves.
+        let of_voters = vote(voters)?;
+        let of_all = vote(&self.files_of_peers().map(|(node, _)| node).chain(voters.iter().copied()).collect())?;
+        self.stored.as_ref().is_none_or(|stored| of_all == of_voters && of_all != *stored).then_some(of_all)
     }
 
     fn combine(&mut self) {
@@ -161,7 +165,8 @@ impl ConfigSources {
         ClusterSettings::of(&self.effective, self.default_scope)
     }
 
-    fn file_settings(&self) -> ClusterSettings {
+    #[must_use]
+    pub fn file_settings(&self) -> ClusterSettings {
         ClusterSettings::of(&self.file, self.default_scope)
     }
 
@@ -271,6 +276,7 @@ mod tests {
         assert_eq!(agreed(&[5, 9, 9], stored()), None);
         assert_eq!(agreed(&[5, 6, 7, 5, 5], stored()), None, "nodes 4 and 5 have no vote");
         assert_eq!(agreed(&[9, 5, 5], stored()), Some(5));
+        assert_eq!(agreed(&[9, 5, 5, 9, 9], stored()), None, "most nodes have another file");
         assert_eq!(agreed(&[5, 5, 5], Some(Op::Configure(ConfigChange::Settings(keeping(9).report().settings)))), None);
     }
 

@@ -123,7 +123,14 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
     let found = Restart { hard: hard(4), entries, ..Restart::default() };
     let raft = Raft::new(Config::new(node, StorageId(1), Membership::default(), 1), found);
     let recovery = Recovery { group, node, generation: 1, silent: BTreeSet::new() };
-    let order = Order { recovery, source: Source::SetAside, unix_ms: 1, is_trial: false, unchecked_user: None };
+    let order = Order {
+        recovery,
+        source: Source::SetAside,
+        unix_ms: 1,
+        is_trial: false,
+        unchecked_user: None,
+        file_settings: None,
+    };
     let files = GroupFiles { files, group };
     recovery::install(&mut opened.state, &files, &opened.state_store, &order, Before::of(&raft, Index(0)))
         .map(Result::ok)

@@ -60,7 +60,8 @@ impl LivePreview for Reload {
         let named = self.nodes.iter().map(|name| cluster.id(name)).collect::<Result<Vec<_>, _>>()?;
         let nodes = if named.is_empty() { "all nodes".to_owned() } else { cluster.names(&named, ", ") };
         Ok(Preview {
-            note: "Until the first `config apply`, a lower retention in a node's file deletes finished jobs.".into(),
+            note: "Until the first `config apply`, a lower retention in most nodes' files deletes finished jobs."
+                .into(),
             ..Preview::new(
                 format!("Reload {nodes}?"),
                 cluster.describe(&cluster.network),

@@ -10,6 +10,7 @@ use raftdeck_access::Users;
 use raftdeck_machine::{Call, Feature};
 use raftdeck_placement::{ConfigChange, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
+use raftdeck_shared::cluster::ClusterSettings;
 use raftdeck_shared::identity::Role;
 
 use super::{Command, Machine, Refused, Replica};
@@ -38,6 +39,8 @@ pub struct Order {
     /// The name in the caller's certificate, if the node's group 1 is empty and so has no users to check it against. Group 1 then
     /// continues only if its recovered users accept that name as an admin. No other group can continue before group 1.
     pub unchecked_user: Option<String>,
+    /// The cluster-wide settings in the file of the node.
+    pub file_settings: Option<ClusterSettings>,
 }
 
 impl Order {
@@ -75,6 +78,14 @@ impl Order {
         Ok(())
     }
 
+    /// The only voter is a majority, so a file that the lost nodes had outvoted would take effect, and might delete jobs. The
+    /// agreed settings then stay as after a `config apply`.
+    fn keep_settings(&self, placement: &raftdeck_placement::Placement) -> Option<Op> {
+        let agreed = &placement.agreed().settings;
+        let differs = ClusterSettings::parse(agreed).ok()? != *self.file_settings.as_ref()?;
+        (differs && placement.config().version == 0).then(|| Op::Configure(ConfigChange::Settings(agreed.clone())))
+    }
+
     /// Makes a state the first of the new generation, and returns where its log begins. `end` is where the old one ends, and
     /// `term` is the highest that this node has seen.
     ///
@@ -97,6 +108,7 @@ impl Order {
             checked = checked.and(placement.clone().apply(&ops[1]));
         }
         checked.map_err(|why| Refused::NotNow(why.to_string()))?;
+        ops.extend(self.keep_settings(placement));
         apply(machine, ops);
         let steps = u64::from(generation - before);
         machine.skip(steps * PER_GENERATION);

@@ -177,7 +177,14 @@ mod tests {
         assert_eq!(jobs(&cluster), 0);
 
         let recovery = Recovery { group: cluster.group, node, generation: 1, silent: [].into() };
-        let order = Order { recovery, source: Source::Replica, unix_ms: 1, is_trial: false, unchecked_user: None };
+        let order = Order {
+            recovery,
+            source: Source::Replica,
+            unix_ms: 1,
+            is_trial: false,
+            unchecked_user: None,
+            file_settings: None,
+        };
         assert_eq!(cluster.recover(&order, &Lineage::default()), Ok(true));
         assert_eq!(jobs(&cluster), 1);
     }

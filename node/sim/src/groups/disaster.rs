@@ -125,5 +125,12 @@ fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Res
     if let Some(controller) = controller {
         nodes.groups[0].place(controller, Op::Recover(recovery.clone()))?;
     }
-    Ok(Some(Order { recovery, source, unix_ms: nodes.now_ms(), is_trial: false, unchecked_user: None }))
+    Ok(Some(Order {
+        recovery,
+        source,
+        unix_ms: nodes.now_ms(),
+        is_trial: false,
+        unchecked_user: None,
+        file_settings: None,
+    }))
 }
