@@ -137,8 +137,9 @@ impl Caller {
 
     /// Checks a request on this connection, and adds its caller to it.
     pub(crate) fn enter<T>(&self, request: &mut http::Request<T>) -> Result<Entered, Status> {
-        let caller = self.logged(self.authenticate(request.headers()))?;
-        caller.check(request.uri().path())?;
+        let path = request.uri().path();
+        let caller = self.logged(self.authenticate(request.headers())).map_err(|why| for_service(path, why))?;
+        caller.check(path).map_err(|why| for_service(path, why))?;
         request.extensions_mut().insert(caller.clone());
         Ok(Entered { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
     }
@@ -305,6 +306,14 @@ impl Caller {
         caller.quota = caller.principal.user().map(|user| checks.quotas.of(user));
         Ok(caller)
     }
+}
+
+/// `FAILED_PRECONDITION` sends a client of jobs to another node, but is final for a client of etcd.
+fn for_service(path: &str, refusal: Status) -> Status {
+    if refusal.code() == tonic::Code::FailedPrecondition && permissions::is_of_etcd(path) {
+        return Status::unavailable(format!("{}; etcdserver: no leader", refusal.message()));
+    }
+    refusal
 }
 
 fn denied(user: &str, denial: Denial) -> Status {

@@ -82,6 +82,15 @@ fn a_node_with_several_groups_serves_no_jobs_before_it_has_the_users() {
 }
 
 #[test]
+fn a_node_that_cannot_check_users_sends_clients_of_keys_to_another() {
+    let client = Principal::Client { name: "a".into(), grant: Grant::of(Role::Admin).into() };
+    let caller = Caller::new(client, None, Some(checks(&[crate::handle::channel().0]).into()));
+    let mut put = tonic::codegen::http::Request::post("/etcdserverpb.KV/Put").body(()).unwrap();
+    let refusal = caller.enter(&mut put).unwrap_err();
+    assert!(refusal.code() == tonic::Code::Unavailable && refusal.message().ends_with("no leader"), "{refusal}");
+}
+
+#[test]
 fn an_admin_with_prefixes_has_no_way_to_other_keys() {
     let grant = Grant { key_prefixes: ["a/".into()].into(), ..Grant::of(Role::Admin) };
     let admin = Principal::Client { name: "a".into(), grant: grant.into() };

@@ -44,7 +44,10 @@ pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Part
     for (node, reply) in reached.iter().zip(replies) {
         match reply {
             Ok(reply) => page.merge(reply, &|id| routes.name(id)),
-            Err(status) if one_node::refused(&status) => return Err(one_node::why(&status).into()),
+            // A removed or empty node refuses only for itself.
+            Err(status) if one_node::refused(&status) && status.code() != tonic::Code::FailedPrecondition => {
+                return Err(one_node::why(&status).into());
+            }
             Err(status) => missing.push(Missing { source: node.name.clone(), why: one_node::why(&status) }),
         }
     }
