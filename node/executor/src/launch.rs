@@ -3,15 +3,17 @@
 //! `prlimit`, `env` and the dynamic loader run in the process first. Their exit codes and messages prove nothing, because a script
 //! that has done half of its work can pass on those of a child. So they only prompt a check that runs none of the program.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::{fs, process::Stdio, sync::LazyLock, time::Duration};
 
 use raftdeck_shared::cluster::Handler;
 use tokio::{process::Command, time::timeout};
 
 use crate::{process::handler_environment, readiness, sandbox::Account};
 
-/// `prlimit` runs under this name, which begins its errors and so distinguishes them from those of any child.
-pub(super) const PRLIMIT_NAME: &str = "raftdeck-prlimit";
+/// `prlimit` runs under this name, which begins its errors. It is random, and gone once the program begins, so a program that prints its input cannot
+/// pass for `prlimit`.
+pub(super) static PRLIMIT_NAME: LazyLock<String> =
+    LazyLock::new(|| format!("prlimit-{}", uuid::Uuid::new_v4().simple()));
 
 /// The exit codes of `env` and of the loader for a program that they cannot run.
 const EXIT_NOT_RUN: [i32; 2] = [126, 127];
@@ -20,8 +22,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns why the program of a process that has failed never began, if that is certain.
 pub(super) async fn failure(handler: &Handler, code: Option<i32>, last_error: Option<String>) -> Option<String> {
-    if let Some(line) = last_error.filter(|line| line.starts_with(&format!("{PRLIMIT_NAME}: "))) {
-        return Some(line);
+    if let Some(error) = last_error.as_ref().and_then(|line| line.strip_prefix(&*PRLIMIT_NAME)) {
+        return Some(format!("prlimit{error}"));
     }
     if !EXIT_NOT_RUN.contains(&code?) {
         return None;

@@ -135,7 +135,7 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
         Scratch::create(&host.scratch, job, account).map_err(|error| format!("no working directory: {error}"))?;
     let mut command = Command::new(&argv[0]);
     if argv != handler.command {
-        command.arg0(launch::PRLIMIT_NAME);
+        command.arg0(&*launch::PRLIMIT_NAME);
     }
     command.args(&argv[1..]).current_dir(handler.working_directory.as_ref().unwrap_or(&scratch.path)).process_group(0);
     if let Some(Account { uid, gid }) = account {

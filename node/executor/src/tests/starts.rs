@@ -58,6 +58,8 @@ async fn with_limits_a_failed_start_is_distinguished_from_a_failed_script() {
     assert!(matches!(run_one(Handler { limits, ..unstartable(folder.path()) }, b"").await, Request::Release(_)));
     let failed = failure(run_one(Handler { limits, ..shell("prlimit -- /no/program") }, b"").await);
     assert!(failed.error.starts_with("exit 127"), "{failed:?}");
+    let echoed = failure(run_one(Handler { limits, ..shell("cat >&2; exit 1") }, b"raftdeck-prlimit: x\n").await);
+    assert!(echoed.error.starts_with("exit 1"), "{echoed:?}");
 }
 
 #[tokio::test]
