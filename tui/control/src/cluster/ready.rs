@@ -17,8 +17,11 @@ use crate::launch::{
     tab::Terminal,
 };
 
-/// Started nodes answer, and a leader is elected, within this time.
-pub const READY_WITHIN: Duration = Duration::from_secs(15);
+/// Started nodes answer, and a leader is elected, within this time after they have read their data.
+const READY_WITHIN: Duration = Duration::from_secs(15);
+
+/// A node reads its data at least so fast.
+const READ_BYTES_PER_SECOND_MIN: u64 = 5_000_000;
 
 /// The answer at the address of a node.
 #[derive(Clone, Debug)]
@@ -123,14 +126,22 @@ pub async fn caught_up(folder: &Folder, name: &str) -> Result<(), String> {
     .await
 }
 
+fn timeout(folder: &Folder) -> Duration {
+    // At classroom speed, one election takes seconds.
+    let election = READY_WITHIN.max(5 * Duration::from_millis(folder.file.timing.election_max_ms));
+    let directories = folder.file.nodes.iter().filter_map(|node| folder.home(node).read_dir().ok());
+    let databases = directories.flatten().flatten().filter(|file| file.file_name().to_string_lossy().contains(".db"));
+    let bytes: u64 = databases.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
+    election + Duration::from_secs(bytes / READ_BYTES_PER_SECOND_MIN)
+}
+
 /// Looks until it is done, or one of the started nodes has ended.
 async fn until<T>(
     folder: &Folder,
     started: &[(&NodeEntry, Started)],
     mut look: impl AsyncFnMut() -> Seen<T>,
 ) -> Result<T, String> {
-    // At classroom speed, one election takes seconds.
-    let within = READY_WITHIN.max(5 * Duration::from_millis(folder.file.timing.election_max_ms));
+    let within = timeout(folder);
     poll::until(within, async || {
         let why = match look().await {
             Seen::NotYet(why) => why,
@@ -145,4 +156,23 @@ async fn until<T>(
         Ok(Seen::NotYet(format!("{why} within {} s", within.as_secs())))
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::launch::{folder::new_file, ports};
+
+    #[test]
+    fn nodes_with_much_data_get_more_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = Folder::create(dir.path(), &new_file(ports::free(1).unwrap())).unwrap();
+        assert_eq!(timeout(&folder).as_secs(), 15);
+        let home = folder.home(&folder.file.nodes[0]);
+        fs::create_dir_all(&home).unwrap();
+        fs::File::create(home.join("g2.state.db")).unwrap().set_len(100_000_000).unwrap();
+        assert_eq!(timeout(&folder).as_secs(), 35);
+    }
 }
