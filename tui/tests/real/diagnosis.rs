@@ -130,3 +130,34 @@ async fn a_problem_and_the_maximum_wait_outlast_a_restart_and_the_remedy_ends_th
     assert_eq!(cluster.call(&command).code, 0);
     assert_eq!(problem(&["problems", "--since", "1h", "--json"], true).await["since_ms"], before["since_ms"]);
 }
+
+#[tokio::test]
+async fn a_leader_that_only_this_client_cannot_reach_is_no_outage() {
+    let cluster = Cluster::start(3, "");
+    let seen_without_leader = async || {
+        let leader = cluster.wait_for_leader().await;
+        let api = cluster.file.node(&leader.name).unwrap().api.to_string();
+        let path = cluster.path("wrong.toml");
+        fs::write(&path, fs::read_to_string(cluster.path("cluster.toml"))?.replace(&api, "127.0.0.1:2"))?;
+        let output = Cluster::call_elsewhere(&["--cluster", path.to_str().unwrap(), "status", "--json"]);
+        let status: Value = serde_json::from_str(&output.out)?;
+        wanted(status, |status| status["leader"] == leader.name && status["can_commit"] == true)
+    };
+    wait_for("the leader that its followers name", WITHIN, seen_without_leader).await;
+}
+
+#[tokio::test]
+async fn a_file_that_differs_does_not_take_effect_through_a_recovery() {
+    let cluster = Cluster::start(2, "[jobs]\nkeep_finished = 777\n");
+    cluster.run("submit echo a --wait");
+    let path = cluster.path("cluster.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("keep_finished = 777", "keep_finished = 5")).unwrap();
+    cluster.run("reload n1");
+    cluster.run("kill --hard n2");
+    let recover =
+        async || wanted(cluster.call(&["recover", "--group", "1", "--accept-data-loss"]).code, |code| *code == 0);
+    wait_for("the recovery", WITHIN, recover).await;
+    cluster.run("submit echo b --wait");
+    let settings = cluster.run("config show");
+    assert!(settings.contains("keep_finished = 777"), "{settings}");
+}

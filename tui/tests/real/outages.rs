@@ -43,6 +43,12 @@ async fn status_fails_without_a_quorum_and_new_disks_are_no_voters() {
     let output = cluster.call(&["restart", "--rolling", "--within", "200ms"]);
     assert!(output.code == 1 && output.err.contains("n1 cannot be stopped: without it, 0 of 3"), "{output:?}");
     assert_eq!(cluster.status(0).await.unwrap().pid, pid);
+
+    cluster.run("kill n1 --hard");
+    fs::remove_dir_all(cluster.path("n1")).unwrap();
+    cluster.run("restart n1");
+    let status = cluster.call(&["status", "--json"]).out;
+    assert!(status.contains("group_lost") && status.contains(r#""up":0,"ok":false"#), "{status}");
 }
 
 #[tokio::test]

@@ -97,6 +97,19 @@ fn dropped_observations_are_counted() {
 }
 
 #[test]
+fn a_leader_that_only_the_console_cannot_reach_still_leads() {
+    let mut console = TestConsole::healthy();
+    console.lose(2);
+    assert_eq!(console.model.live.overview().leader, None, "its followers have not reported since");
+    console.run_ms += 3_000;
+    for id in [1, 3, 4, 5] {
+        console.status(status(id));
+    }
+    assert_eq!(console.model.live.overview().leader, Some(Slot(1)));
+    assert!(!console.draw(120, 40).contains("NO LEADER"));
+}
+
+#[test]
 fn a_leader_in_an_old_term_or_without_a_majority_is_stale() {
     let console = split();
     let overview = console.model.live.overview();

@@ -11,7 +11,7 @@ use raftdeck_shared::{
     wire::{GroupStatus, NodeStatus},
 };
 
-use super::quorum::{Network, Nodes, Voters, is_frozen, is_refilling, stalled};
+use super::quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling, stalled};
 
 /// The state of a group, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,7 +134,15 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
         all().filter(|(status, _)| is_running(status)).map(|(status, own)| (NodeId(status.node), own)).collect();
     let term = running.iter().map(|(_, own)| own.term).max().unwrap_or(newest.term);
     let leader = running.iter().find(|(node, own)| own.term == term && own.leader == node.0 && own.in_touch);
-    let leader = leader.map(|(node, _)| *node);
+    let answers = |node: &NodeId| all().any(|(status, _)| status.node == node.0);
+    let is_followed = |node: &NodeId| {
+        let followers = all().filter(|(status, own)| {
+            is_running(status) && own.term == term && own.leader == node.0 && own.in_touch && hears(status, node.0)
+        });
+        followers.count() > voters.len() / 2
+    };
+    let silent_leader = || voters.iter().find(|node| !answers(node) && is_followed(node));
+    let leader = leader.map(|(node, _)| node).or_else(silent_leader).copied();
     let follows = |node: NodeId, own: &GroupStatus| own.in_touch && newest.voters.contains(&node.0);
     // Empty replicas elect a leader only if all of them take part.
     let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
@@ -156,7 +164,6 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
     network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
     network.voters.current = &voting - &nodes(&newest.leaving);
-    let answers = |node: &NodeId| all().any(|(status, _)| status.node == node.0);
     let is_emptied = all().any(|(status, own)| own.emptied && replicas.contains(&NodeId(status.node)));
     let state = match leader {
         _ if is_emptied && replicas.iter().all(answers) && all().all(|(_, own)| own.last == 0) => State::Lost,
@@ -186,7 +193,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_shared::wire::ReplicaMove;
+    use raftdeck_shared::wire::{LinkState, PeerStatus, ReplicaMove};
 
     use super::*;
 
@@ -201,6 +208,25 @@ mod tests {
         change(&mut statuses);
         let group = of(&statuses).remove(0);
         (group.state, group.leader.map(|node| node.0))
+    }
+
+    #[test]
+    fn a_leader_that_does_not_answer_leads_while_its_followers_hear_it() {
+        let heard = |ms| {
+            after(|nodes| {
+                nodes.remove(0);
+                for node in nodes {
+                    node.election_timeout_ms = 300;
+                    node.peers = vec![PeerStatus {
+                        node: 1,
+                        link: LinkState::Up.into(),
+                        heard_ms: Some(ms),
+                        ..Default::default()
+                    }];
+                }
+            })
+        };
+        assert_eq!([heard(20), heard(250)], [(State::Degraded, Some(1)), (State::Electing, None)]);
     }
 
     #[test]

@@ -106,6 +106,12 @@ pub fn is_frozen(status: &NodeStatus) -> bool {
     faults.into_iter().any(|fault| matches!(fault, Fault::Pause(_)))
 }
 
+/// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
+pub fn hears(status: &NodeStatus, node: u64) -> bool {
+    let peer = status.peers.iter().find(|peer| peer.node == node && peer.link() == LinkState::Up);
+    peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms / 2)
+}
+
 /// Whether a replica whose log ends at `last` does not count, in a group that has committed up to `commit`. A new data directory
 /// stays empty until the group has taken its vote away and admitted it as a learner.
 pub fn is_refilling(is_damaged: bool, last: u64, commit: u64) -> bool {
@@ -160,7 +166,10 @@ impl Network {
     /// As [`Network::of`], for the group that the statuses are about.
     pub fn of_group<'a>(voters: Voters, statuses: impl Iterator<Item = &'a NodeStatus> + Clone) -> Network {
         let commit = statuses.clone().map(|status| status.commit).max().unwrap_or_default();
-        let refilling = statuses.clone().filter(|status| is_refilling(status.damaged, status.last, commit));
+        // Unlike a founder, a node that has lost its disk names no voters.
+        let is_emptied = |status: &NodeStatus| status.last == 0 && status.voters.is_empty();
+        let refilling =
+            statuses.clone().filter(|status| is_emptied(status) || is_refilling(status.damaged, status.last, commit));
         Network {
             refilling: refilling.map(|status| NodeId(status.node)).collect(),
             stalled: statuses.clone().flat_map(|status| stalled(status, &status.stalled_nodes)).collect(),
@@ -222,8 +231,7 @@ impl Network {
 
     /// Whether the quorum would outlast the loss of any one more node.
     pub fn has_spare_vote(&self) -> bool {
-        let best = self.best_of(&self.voters.all());
-        best.is_some_and(|node| self.share_of(node).margin() > 0)
+        self.has_quorum() && self.voters.all().into_iter().all(|node| self.without(node).has_quorum())
     }
 
     /// The voters that do not run.
@@ -376,6 +384,7 @@ mod tests {
         let mut star = connected(3);
         star.cut(NodeId(1), NodeId(3));
         assert!(star.has_quorum());
+        assert!(connected(3).has_spare_vote() && !star.has_spare_vote(), "n1 and n3 cannot do without n2");
         assert_eq!(star.strongest(), nodes([1, 2, 3]));
     }
 

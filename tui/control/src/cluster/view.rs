@@ -17,10 +17,13 @@ use raftdeck_shared::{
 use super::{
     groups::{self, Group},
     one_node,
-    quorum::{Network, Nodes, Voters},
+    quorum::{Network, Nodes, Voters, hears},
     target::{Member, Target},
 };
 use crate::{failure::Failure, node_names::find_node};
+
+/// The peers of a process have noticed its end after this time.
+const NOTICE_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 pub struct Row {
@@ -160,7 +163,7 @@ impl View {
     }
 
     /// The leader of the highest term that has one, if a majority agrees (of the nodes asked, if those were fewer than all). A
-    /// leader that was asked must agree too: followers name a dead leader until they start an election.
+    /// leader that was asked must agree too, or still be heard: followers name a dead leader until they start an election.
     pub fn leader_id(&self) -> Option<u64> {
         let newest = self.statuses().filter(|status| status.leader != 0).max_by_key(|status| status.term)?;
         let (term, leader) = (newest.term, newest.leader);
@@ -169,7 +172,8 @@ impl View {
         let is_majority = self.voters().majority(|voter| agree.contains(&voter)) || agree.len() > self.rows.len() / 2;
         let leads = |status: &NodeStatus| status.term == term && status.role == i32::from(Role::Leader);
         let asked = self.rows.iter().find(|row| row.id() == Some(leader));
-        let itself = asked.is_none_or(|row| row.status.as_ref().is_some_and(leads));
+        let is_heard = self.statuses().filter(agrees).all(|status| hears(status, leader));
+        let itself = asked.is_none_or(|row| row.status.as_ref().map_or(is_heard, leads));
         (itself && is_majority).then_some(leader)
     }
 
@@ -217,8 +221,21 @@ pub fn log_end(status: &NodeStatus) -> (u64, u64) {
     (status.log_tail.last().map_or(status.last_term, |entry| entry.term), status.last)
 }
 
-/// Asks nodes at the same time.
+/// Asks nodes at the same time. A closed port means that the process has ended, unless its peers go on hearing it.
 async fn ask_all(target: &Target, members: &[Member], within: Duration) -> View {
+    let is_heard = |view: &View, node: u64| view.statuses().any(|status| hears(status, node));
+    let (mut view, mut closed) = ask_once(target, members, within).await;
+    if closed.iter().any(|node| is_heard(&view, *node)) {
+        tokio::time::sleep(NOTICE_DELAY).await;
+        (view, closed) = ask_once(target, members, within).await;
+        closed.retain(|node| !is_heard(&view, *node));
+    }
+    view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| close_links(status, &closed));
+    view
+}
+
+/// Also returns the nodes whose port is closed.
+async fn ask_once(target: &Target, members: &[Member], within: Duration) -> (View, Vec<u64>) {
     let Target { credentials, group, .. } = target;
     let answers =
         join_all(members.iter().map(|member| one_node::group_status(credentials, &member.api, *group, within))).await;
@@ -231,8 +248,7 @@ async fn ask_all(target: &Target, members: &[Member], within: Duration) -> View 
         }
         rows.push(Row { member: member.clone(), status: answer.ok() });
     }
-    rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| close_links(status, &ended));
-    View { rows, unreached }
+    (View { rows, unreached }, ended)
 }
 
 /// A node may not have noticed yet that the process of a peer has ended.

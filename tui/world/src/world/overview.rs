@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::{
     groups::{Group, stalled_ms},
-    quorum::{Network, Nodes, Voters, is_frozen, is_refilling},
+    quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling},
 };
 use raftdeck_shared::{
     ids::{NodeId, Term},
@@ -16,6 +16,9 @@ use raftdeck_shared::{
 };
 
 use super::{fact::Slot, node::Node, status::Status};
+
+/// A status that comes sooner after the last one of another node may be from before that node's end.
+const REPORTS_APART_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct Overview {
@@ -68,7 +71,20 @@ impl Overview {
 
 /// The leader that can commit. It is needed after each status, so this does without the whole network.
 pub fn leader(nodes: &[Node]) -> Option<Slot> {
-    claims(nodes).find(|(_, leads)| *leads).map(|(slot, _)| slot)
+    claims(nodes).find(|(_, leads)| *leads).map(|(slot, _)| slot).or_else(|| unreachable_leader(nodes))
+}
+
+/// A leader that only this console cannot reach: a majority goes on hearing it.
+fn unreachable_leader(nodes: &[Node]) -> Option<Slot> {
+    let newest = nodes.iter().filter_map(Node::live_status).max_by_key(|status| status.term)?;
+    let at = nodes.iter().position(|node| node.id == Some(NodeId(newest.leader)) && node.live_status().is_none())?;
+    let reported_ms = |node: &Node| node.status.as_ref().map(|(_, time)| time.run_ms);
+    let informed_from_ms = reported_ms(&nodes[at]).map(|ms| ms + REPORTS_APART_MS);
+    let informed = nodes.iter().filter(|node| reported_ms(node) > informed_from_ms).filter_map(Node::live_status);
+    let follows =
+        |status: &&Status| status.term == newest.term && status.leader == newest.leader && hears(status, newest.leader);
+    let followers: Nodes = informed.filter(follows).map(Status::id).collect();
+    voters(nodes).majority(|voter| followers.contains(&voter)).then_some(Slot(at))
 }
 
 /// The status to take jobs from: that of the leader, or else of the node that has applied most.

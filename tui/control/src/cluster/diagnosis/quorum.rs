@@ -24,9 +24,16 @@ struct GroupHealth {
 
 pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of: &dyn Fn(u64) -> String) {
     let with_voters = statuses.iter().filter(|status| !status.voters.is_empty());
-    let Some(newest) = with_voters.max_by_key(|status| log_end(status)) else { return };
     let finding =
         |kind: Kind, node: u64, detail: &str| Finding::of(&kind.problem(node, detail), name_of(node), &name_of(node));
+    let Some(newest) = with_voters.max_by_key(|status| log_end(status)) else {
+        let (kind, detail) = if all_answer(statuses) {
+            (Kind::GroupLost, "no node has any data: were their volumes mounted?")
+        } else {
+            (Kind::NoQuorum, "no quorum: the nodes that answer have no data")
+        };
+        return findings.extend(statuses.first().map(|status| finding(kind, status.node, detail)));
+    };
     if statuses.iter().all(|status| status.term == 0) {
         for node in awaited_founders(statuses, newest) {
             findings.push(finding(
@@ -69,6 +76,11 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
             merge(findings, Finding { groups: group.id.into_iter().collect(), ..at_risk });
         }
     }
+}
+
+fn all_answer(statuses: &[&NodeStatus]) -> bool {
+    let mut known = statuses.iter().flat_map(|status| &status.known);
+    known.all(|known| statuses.iter().any(|status| status.node == known.node))
 }
 
 fn health(statuses: &[&NodeStatus], newest: &NodeStatus) -> Vec<GroupHealth> {
