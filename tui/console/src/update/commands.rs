@@ -56,6 +56,7 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
         takes_faults: node.live_status().map(|status| status.faults_enabled),
     };
     let timeouts = world.nodes.iter().filter_map(node::Node::last_status).map(|status| status.election_timeout_ms);
+    let live = world.nodes.iter().filter_map(node::Node::live_status);
     let groups = world.groups();
     // As on the command line, a command that names no group is about the first.
     let (leader, network) = match groups.first() {
@@ -67,6 +68,8 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
         leader,
         network,
         groups,
+        shown_group: Some(world.group()),
+        faults: live.flat_map(|status| Cluster::faults_of(status.node, &status.faults)).collect(),
         election_timeout_ms: timeouts.max().unwrap_or_default(),
         is_local: model.is_local,
         queues: model

@@ -2,8 +2,8 @@
 //!
 //! Laws:
 //! - if one node would refuse, or cannot be reached, no fault is set at all;
-//! - a preview assumes the worst of a fault: a link that loses all messages, or flaps, is cut, and a disk that stalls for an election
-//!   timeout is a node that is down.
+//! - a preview assumes the worst of each fault, new or active: a link that loses all messages, flaps, or is too slow for an election
+//!   is cut, and a disk that stalls for an election timeout is a node that is down.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
-    faults::{self, TTL_MAX, WHOLE_PPM},
+    faults::{self, TTL_MAX},
     ids::NodeId,
     wire::fault_spec::Fault,
 };
@@ -30,9 +30,6 @@ use crate::{
     read::faults::place,
     text::{format_duration, ms, values},
 };
-
-/// Assumed if no node says its own.
-const ELECTION_TIMEOUT_MS: u64 = 1_000;
 
 /// A command that sets faults for a time.
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -79,7 +76,7 @@ impl<F: SetFaults> Execute for Timed<F> {
         let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
         let faults = self.fault.faults(&cluster)?;
-        let warning = group_effect::warning(&cluster, &after(&cluster, &faults));
+        let warning = group_effect::warning(&cluster, &cluster.worst_network(&faults));
         let outcome = self.fault.outcome(&cluster, set(target, &cluster, faults, self.lasts).await?, self.lasts)?;
         Ok(Outcome { text: outcome.text + &warning, ..outcome })
     }
@@ -141,7 +138,7 @@ pub(super) fn preview(
 
 /// Does the same without asking whether the nodes take faults.
 pub(super) fn unchecked_preview(cluster: &Cluster, question: String, faults: &Faults, lasts: Duration) -> Preview {
-    let after = after(cluster, faults);
+    let after = cluster.worst_network(faults);
     let hits_leader = cluster.leader.is_some_and(|leader| !after.can_lead(leader));
     let is_process = faults.iter().any(|(_, fault)| ends_process(fault));
     let undo = if !is_process {
@@ -152,11 +149,11 @@ pub(super) fn unchecked_preview(cluster: &Cluster, question: String, faults: &Fa
         "start the node again where it ran; this console cannot"
     };
     let end = if is_process { String::new() } else { format!("; ends by itself after {}", format_duration(lasts)) };
+    let usually = if cluster.election_timeout_ms < 1_000 { "usually < 1 s" } else { "some seconds" };
     let preview = Preview {
         note: match (after.has_quorum(), hits_leader) {
             (true, true) => {
                 let leader = cluster.leader.map(|leader| cluster.name(leader)).unwrap_or_default();
-                let usually = if cluster.election_timeout_ms < 1_000 { "usually < 1 s" } else { "some seconds" };
                 format!("{leader} is the leader: submits wait until a new leader is elected ({usually}).")
             }
             (true, false) => cost(cluster, faults),
@@ -174,19 +171,10 @@ pub(super) fn unchecked_preview(cluster: &Cluster, question: String, faults: &Fa
         (group_effect::without_quorum(cluster, &after), group_effect::losing_leader(cluster, &after));
     let note = match (&lost, &electing) {
         (Some(_), _) => "A group without a quorum accepts no writes until a majority of its replicas is back.".into(),
-        (None, Some(groups)) => format!("Writes to {groups} wait for an election (usually < 1 s)."),
+        (None, Some(groups)) => format!("Writes to {groups} wait for an election ({usually})."),
         (None, None) => "Every leader keeps its quorum.".into(),
     };
     Preview { note, loses_quorum: lost.is_some(), hits_leader: electing.is_some(), ..preview }
-}
-
-fn after(cluster: &Cluster, faults: &Faults) -> Network {
-    let mut after = cluster.network.clone();
-    let timeout_ms = Some(cluster.election_timeout_ms).filter(|ms| *ms > 0).unwrap_or(ELECTION_TIMEOUT_MS);
-    for (node, fault) in faults {
-        assume_worst(&mut after, *node, fault, timeout_ms);
-    }
-    after
 }
 
 /// Describes how the cluster regains its quorum.
@@ -196,19 +184,6 @@ fn remedy(cluster: &Cluster, after: &Network, is_process: bool) -> String {
         (false, _) | (_, 0) => "you heal the fault or it ends".into(),
         (true, 1) => format!("you restart {}", cluster.names(&down, " ")),
         (true, _) => format!("you restart enough of {}", cluster.names(&down, " ")),
-    }
-}
-
-/// Changes a network as a fault can at its worst.
-fn assume_worst(network: &mut Network, at: NodeId, fault: &Fault, timeout_ms: u64) {
-    match fault {
-        Fault::Kill(_) | Fault::Pause(_) | Fault::DiskFull(_) | Fault::FailedFsync(_) => *network = network.without(at),
-        Fault::DiskStall(stall) if u64::from(stall.write_ms) >= timeout_ms => *network = network.without(at),
-        Fault::Cut(cut) => network.cut(at, NodeId(cut.peer)),
-        // A leader needs the answers: a link in one direction is none.
-        Fault::OneWayCut(cut) => network.cut(at, NodeId(cut.peer)),
-        Fault::Link(link) if link.loss_ppm >= WHOLE_PPM || link.flap_ms > 0 => network.cut(at, NodeId(link.peer)),
-        Fault::Link(_) | Fault::DiskStall(_) | Fault::LowDisk(_) | Fault::Clock(_) | Fault::ElectionTimeout(_) => {}
     }
 }
 

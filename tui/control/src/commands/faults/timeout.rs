@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use raftdeck_shared::wire::{ElectionTimeoutFault, fault_spec::Fault};
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{ElectionTimeoutFault, fault_spec::Fault},
+};
 use serde_json::json;
 
 use super::timed::{self, Faults};
@@ -41,6 +44,15 @@ impl Execute for Timeout {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::Uninterrupted;
 
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        match cluster.shown_group {
+            Some(shown) if shown != GroupId::FIRST => {
+                Err(format!("`timeout` acts only on g1, but {shown} is shown").into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
@@ -52,12 +64,28 @@ impl Execute for Timeout {
 
 impl LivePreview for Timeout {
     fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let question = format!("Let the election timeout of {} expire now?", self.nodes.join(", "));
+        let group = if cluster.groups.is_empty() { "" } else { " in g1" };
+        let question = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
         let note = match cluster.leader {
             Some(_) => "The other nodes refuse their votes while they hear the leader.",
             None => "The first node to get the votes of a majority becomes the leader.",
         };
         let preview = timed::preview(cluster, question, &self.faults(cluster)?, WITHIN)?;
         Ok(Preview { note: note.into(), undo: "none".into(), ..preview })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_console_does_not_act_on_a_group_that_it_does_not_show() {
+        let check = |group| {
+            let cluster = Cluster { shown_group: Some(GroupId(group)), ..Cluster::default() };
+            Timeout { nodes: vec!["n1".into()] }.check_in_console(&cluster)
+        };
+        assert!(check(1).is_ok());
+        assert_eq!(check(2).unwrap_err().message(), "`timeout` acts only on g1, but g2 is shown");
     }
 }

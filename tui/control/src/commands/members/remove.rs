@@ -102,7 +102,7 @@ impl LivePreview for Remove {
         if cluster.network.voters.all() == Nodes::from([id]) {
             return Err(last_voter(node).into());
         }
-        let after = cluster.network.without_member(id);
+        let after = cluster.worst_network(&[]).without_member(id);
         let hits_leader = cluster.leader == Some(id);
         let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
         let preview = Preview {

@@ -93,7 +93,7 @@ impl LivePreview for Restart {
                 )
             });
         };
-        let meanwhile = cluster.describe(&cluster.network.without(cluster.id(name)?));
+        let meanwhile = cluster.describe(&cluster.worst_network(&[]).without(cluster.id(name)?));
         Ok(Preview {
             note: format!("Meanwhile: {meanwhile}."),
             ..Preview::new(
