@@ -53,6 +53,12 @@ async fn usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure
     Ok(all)
 }
 
+/// The cluster has no list of certificates, so an unknown name may still be right.
+async fn is_known(context: &Context, name: &str) -> Result<bool, Failure> {
+    let users = context.target()?.client_of_caller()?.users(CALL_WITHIN).await?.users;
+    Ok(users.iter().any(|user| user.name == name) || !usage(context, name).await?.is_empty())
+}
+
 async fn current(context: &Context, user: &str) -> Result<Share, Failure> {
     let mut shares = usage(context, user).await?.into_iter().filter_map(|usage| usage.share);
     Ok(shares.find(|share| share.memory_bytes.is_some() || share.jobs.is_some()).unwrap_or_default())
@@ -92,6 +98,11 @@ impl BoundPreview for Set {
         let old = current(context, &self.user).await?;
         let mut preview = preview(format!("Set the share of user {}?", self.user), &old, &self.applied_to(&old));
         preview.warnings = Merge::lifted_limits(&preview.changes);
+        if !is_known(context, &self.user).await? {
+            preview
+                .warnings
+                .push(format!("there is no user {}, and no certificate of that name holds anything", self.user));
+        }
         Ok(Bound::to(preview, Set { condition: Condition::Unchanged(old), ..self.clone() }))
     }
 }

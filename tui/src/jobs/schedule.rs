@@ -140,12 +140,20 @@ impl BoundPreview for Add {
             let payload = self.payload.clone().unwrap_or_default().into_encoded_bytes().into();
             let new = self.schedule(wire::NewJob { payload, ..job }, &context.out);
             preview.changes = Difference::between(settings(old), settings(&new));
-            let lifted = preview.changes.iter().filter(|change| change.new.is_none());
-            preview.warnings =
-                lifted.map(|change| format!("{} is left out, so the schedule loses it", change.name)).collect();
+            preview.warnings = preview.changes.iter().filter_map(omission).collect();
         }
         Ok(Bound::to(preview, Self { condition, ..self.clone() }))
     }
+}
+
+/// Warns of a change that leaving out an option would make.
+fn omission(change: &Difference) -> Option<String> {
+    let name = &change.name;
+    let Some(new) = &change.new else { return Some(format!("{name} is left out, so the schedule loses it")) };
+    let command = Add::augment_args(clap::Command::new("add"));
+    let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;
+    let is_default = option.get_default_values().iter().any(|default| default == new);
+    (is_default && change.old.is_some()).then(|| format!("{name} returns to its default"))
 }
 
 #[derive(Debug, Args)]
@@ -353,8 +361,9 @@ impl BoundPreview for Backfill {
 const HISTORY: Table<2> = Table { columns: [("TIME (UTC)", "time"), ("JOB", "job")], short: None, optional: &[] };
 
 /// Returns the settings of a schedule. A payload may be a secret, so only its presence is shown.
-fn settings(schedule: &wire::Schedule) -> Values<17> {
+fn settings(schedule: &wire::Schedule) -> Values<29> {
     let job = schedule.job.clone().unwrap_or_default();
+    let unique = job.unique.unwrap_or_default();
     let duration = |ms| values::format_duration(Duration::from_millis(ms));
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     [
@@ -365,6 +374,8 @@ fn settings(schedule: &wire::Schedule) -> Values<17> {
         ("payload", (!job.payload.is_empty()).then(|| "set".to_owned())),
         ("overlap", text(&schedule.overlap)),
         ("catch-up", text(&schedule.catch_up)),
+        ("catch-up-within", schedule.catch_up_ms.map(duration)),
+        ("clock-change", text(&schedule.clock_change)),
         ("jitter", (schedule.jitter_ms > 0).then(|| duration(schedule.jitter_ms))),
         ("start", schedule.start_ms.map(values::date_time)),
         ("end", schedule.end_ms.map(values::date_time)),
@@ -373,7 +384,17 @@ fn settings(schedule: &wire::Schedule) -> Values<17> {
         ("timeout", job.timeout_ms.map(duration)),
         ("expires", job.expires_ms.map(duration)),
         ("key", text(&job.key)),
-        ("unique", job.unique.map(|unique| unique.key)),
+        ("weight", job.weight.map(|weight| weight.to_string())),
+        ("retry-delay", job.retry_delay_ms.map(duration)),
+        ("delay", (job.delay_ms > 0).then(|| duration(job.delay_ms))),
+        ("batch", text(&job.batch)),
+        ("after-batch", text(&Vec::from_iter(job.after.iter().map(|after| &*after.batch)).join(","))),
+        ("after-event", text(&job.events.join(","))),
+        ("suspended", job.suspended.then(|| "set".to_owned())),
+        ("unique", text(&unique.key)),
+        ("unique-until", text(&unique.until).filter(|until| until == "started")),
+        ("unique-for", (unique.period_ms > 0).then(|| duration(unique.period_ms))),
+        ("if-exists", text(&unique.if_exists)),
         ("needs", text(&job.needs.join(","))),
     ]
 }

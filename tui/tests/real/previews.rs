@@ -51,6 +51,7 @@ fn a_script_is_warned_of_what_it_omits_and_merge_keeps_that() {
         says(&cluster, next, &["warning: ", warning]);
         assert!(!said(&cluster, list).contains(kept));
     }
+    says(&cluster, "share set anne --jobs 1", &["warning: there is no user anne"]);
     cluster.run("user disable ann");
     assert!(cluster.call(&["user", "set", "ann", "--merge", "--queue", "a"]).err.contains("ann is disabled"));
 }
@@ -141,4 +142,15 @@ fn lists_show_the_groups_that_answer_and_name_the_other() {
         assert!((1..4).contains(&json[field].as_array().unwrap().len()), "{output:?}");
         assert!(output.err.lines().any(|line| line.starts_with("error:") && line.contains("g3")), "{output:?}");
     }
+}
+
+#[test]
+fn replacing_a_schedule_warns_of_each_omission() {
+    let cluster = Cluster::start(1, "");
+    let bare = "schedule add a echo --cron @daily --replace";
+    let full = format!("{bare} --max-attempts 1 --catch-up-within 5m --retry-delay 1s --key k --unique u");
+    cluster.run(&full);
+    let repeated = said(&cluster, &full);
+    assert!(!repeated.contains("warning") && !repeated.contains(" -> "), "{repeated}");
+    says(&cluster, bare, &["max-attempts returns to", "catch-up-within returns to", "retry-delay is left out"]);
 }

@@ -59,5 +59,5 @@ fn refresh_clients(from: &Path, to: &Path) -> Result<(), String> {
 }
 
 fn copy_file(from: &Path, to: &Path, mode: u32) -> Result<(), String> {
-    write(to, &fs::read_to_string(from).map_err(|e| format!("{}: {e}", from.display()))?, mode)
+    write(to, &raftdeck_shared::text_file::read(from).map_err(|e| format!("{}: {e}", from.display()))?, mode)
 }

@@ -34,8 +34,13 @@ pub(super) async fn warnings(
         });
     }
     let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);
-    if new_keys.keep_changes < old_keys.keep_changes || new_keys.keep_for_s < old_keys.keep_for_s {
-        warnings.push("the history of keys becomes shorter".to_owned());
+    // `keep_for_s` replaces `keep_changes` unless it is 0, and a time cannot be compared with a count.
+    let may_shrink = match (old_keys.keep_for_s, new_keys.keep_for_s) {
+        (0, 0) => new_keys.keep_changes < old_keys.keep_changes,
+        (old_s, new_s) => old_s == 0 || new_s < old_s,
+    };
+    if may_shrink {
+        warnings.push("the history of keys may become shorter".to_owned());
     }
     let defaults = ClusterSettings::of(&ClusterFile::default(), old.retention_scope()).values();
     let reset = old.differences(new).into_iter().filter(|change| defaults.get(&change.setting) == Some(&change.file));

@@ -138,7 +138,9 @@ pub fn read(path: &Path) -> Result<Vec<Record>, String> {
     let file = File::open(path).map_err(|e| format!("{name}: {e}"))?;
     let bytes = file.metadata().map_err(|e| format!("{name}: {e}"))?.len();
     if bytes > BYTES_MAX {
-        return Err(format!("{name}: the recording has {bytes} bytes, the limit is {BYTES_MAX}"));
+        return Err(format!(
+            "{name}: the recording has {bytes} bytes, the limit is {BYTES_MAX}; `head -c {BYTES_MAX}` gives a part that can be played"
+        ));
     }
     let records = parse(BufReader::new(file)).map_err(|(line, why)| format!("{name}:{line}: {why}"))?;
     if records.is_empty() { Err(format!("{name}: nothing was recorded")) } else { Ok(records) }
