@@ -37,7 +37,7 @@ fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
 }
 
 #[test]
-fn backpressure_holds_only_new_data_up_to_half_of_the_room_in_the_log_and_drops_callers_that_leave() {
+fn backpressure_holds_only_new_data_and_drops_callers_that_leave() {
     let mut host = Host::new(5_000);
     // The first is being written, and the second puts the state database behind.
     (0..2).for_each(|_| _ = host.submit(1_000));
@@ -46,12 +46,33 @@ fn backpressure_holds_only_new_data_up_to_half_of_the_room_in_the_log_and_drops_
     assert_eq!(host.last_entry(), before);
     host.ask(Proposal::of(Op::OPEN_SESSION).into());
     host.submit(1_000);
-    assert_eq!(host.last_entry(), before + 2);
+    assert_eq!(host.last_entry(), before + 1);
     assert_eq!(host.scheduler.replica().machine().applied(), before, "the next write has reached its bound");
     host.gone = Some(held[1]);
     host.end_state_tasks();
     assert_eq!(held.map(|ticket| host.responses.get(&ticket).map(Result::is_ok)), [Some(true), None, Some(true)]);
     assert_eq!(host.scheduler.replica().machine().service().jobs.live_count(), 5);
+}
+
+#[test]
+fn submits_wait_for_a_slow_log_until_they_take_too_much_memory() {
+    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let job = NewJob { handler: "echo".into(), payload: vec![0; 1 << 20].into(), ..NewJob::default() };
+    let first_refused = (1..=60).find(|number| {
+        let submit = Proposal::of(Op::Submit(Submit::of(vec![job.clone()])));
+        host.scheduler.request(Ticket(*number), submit.into()).unwrap();
+        host.scheduler.tick(1, false, 1, DISK);
+        !host.scheduler.run(0, |_| false).responses.is_empty()
+    });
+    assert_eq!(first_refused, Some(8 + 32 + 1));
+}
+
+#[test]
+fn held_submits_enter_the_log_only_as_fast_as_it_has_room() {
+    let mut host = Host::new(5_000);
+    let tickets = [(); 30].map(|()| host.submit(1_000));
+    host.end_state_tasks();
+    assert!(tickets.iter().all(|ticket| host.responses[ticket].is_ok()));
 }
 
 #[test]

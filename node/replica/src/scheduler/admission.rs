@@ -4,7 +4,7 @@
 //!   entry of this leader is not committed, operations wait to share the next one. A full batch does not wait, and none waits
 //!   beyond the next tick, so distant or slow members do not limit the rate;
 //! - *a new leader*: a client that is told the new leader asks it at once, and one that is told of none must try node after node;
-//! - *backpressure*: the state database is behind, and the request adds data.
+//! - *backpressure*: the request adds data, and the state database is behind or much of the log is not committed yet.
 //!
 //! If its caller has left meanwhile, a request is dropped if it would wait for jobs or add data. Results and renewals are not.
 
@@ -18,9 +18,6 @@ use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ti
 
 /// Maximum of the requests that have not been looked at, and of those that are parked.
 const WAITING_MAX: usize = 4096;
-
-/// Maximum of the bytes that backpressure holds.
-const HELD_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Admission {
@@ -87,11 +84,14 @@ impl Admission {
             due.append(&mut self.batch);
             self.batch_bytes = 0;
         }
+        let mut admitted_bytes = 0;
         for (ticket, proposal) in due {
             if self.must_park(cx, &proposal.op) {
                 self.parked_bytes += proposal.op.weight_bytes();
                 self.parked.push((ticket, proposal));
             } else if !((proposal.wait.is_some() || proposal.op.adds_data()) && is_gone(ticket)) {
+                admitted_bytes += proposal.op.weight_bytes();
+                self.gates.holds_new_data |= is_log_crowded(cx, admitted_bytes);
                 propose(cx, ticket, proposal);
             }
         }
@@ -108,8 +108,7 @@ impl Admission {
 
     /// Operations beyond the limits pass, and the replica accepts or refuses them.
     fn must_park(&self, cx: &Context, op: &Op) -> bool {
-        // Those that backpressure holds enter the log together, and must leave room there for renewals.
-        let bytes_max = (cx.settings.raft.uncommitted_bytes_max / 2).min(HELD_BYTES_MAX);
+        let bytes_max = cx.settings.budget.held_bytes();
         let is_held = self.gates.holds_new_data && op.adds_data() && self.parked_bytes < bytes_max;
         let awaits_leader = self.gates.awaits_leader && matches!(op, Op::Jobs(_));
         (is_held || awaits_leader) && self.parked.len() < WAITING_MAX
@@ -124,7 +123,7 @@ impl Admission {
     fn gates_now(&self, cx: &Context, holds_new_data: bool) -> Gates {
         let wait_ms = cx.settings.pacing.leader_wait_ms;
         let awaits_leader = self.leaderless_since_ms.is_some_and(|since_ms| cx.now_ms - since_ms < wait_ms);
-        Gates { awaits_leader, holds_new_data }
+        Gates { awaits_leader, holds_new_data: holds_new_data || is_log_crowded(cx, 0) }
     }
 
     /// The replica has had a round.
@@ -150,6 +149,11 @@ impl Gates {
     fn let_pass(self, control: &Control) -> bool {
         !(self.awaits_leader && matches!(control, Control::Read))
     }
+}
+
+/// New data must leave room among the uncommitted entries for renewals and results.
+fn is_log_crowded(cx: &Context, coming_bytes: usize) -> bool {
+    cx.leads() && cx.raft().uncommitted_bytes() + coming_bytes > cx.settings.raft.uncommitted_bytes_max / 2
 }
 
 fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>) {

@@ -21,6 +21,9 @@ const PROGRAM_BYTES: u64 = 64 * MB;
 /// Room for two of the largest entries, so that one can be sent while the other is written.
 const UNCOMMITTED_BYTES_MIN: u64 = 8 << 20;
 
+const HELD_BYTES_MIN: u64 = 4 << 20;
+const HELD_BYTES_MAX: u64 = 32 << 20;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     pub bytes: u64,
@@ -85,6 +88,11 @@ impl Budget {
 
     pub fn uncommitted_bytes(&self) -> usize {
         (self.bytes / 32 / self.replicas).max(UNCOMMITTED_BYTES_MIN) as usize
+    }
+
+    /// The requests that backpressure may hold for one replica. They count among the messages.
+    pub(super) fn held_bytes(&self) -> usize {
+        (self.bytes / 8 / self.replicas).clamp(HELD_BYTES_MIN, HELD_BYTES_MAX) as usize
     }
 
     pub fn cache_bytes(&self) -> u64 {
