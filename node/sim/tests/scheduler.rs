@@ -58,13 +58,17 @@ fn backpressure_holds_only_new_data_and_drops_callers_that_leave() {
 fn submits_wait_for_a_slow_log_until_they_take_too_much_memory() {
     let mut host = Host::with_retention(8 << 20, Retention::default());
     let job = NewJob { handler: "echo".into(), payload: vec![0; 1 << 20].into(), ..NewJob::default() };
-    let first_refused = (1..=60).find(|number| {
+    let first_refused = (1..=99).find(|number| {
         let submit = Proposal::of(Op::Submit(Submit::of(vec![job.clone()])));
         host.scheduler.request(Ticket(*number), submit.into()).unwrap();
         host.scheduler.tick(1, false, 1, DISK);
         !host.scheduler.run(0, |_| false).responses.is_empty()
     });
-    assert_eq!(first_refused, Some(8 + 32 + 1));
+    assert_eq!(first_refused, Some(4 + 64 + 1));
+    let before = host.last_entry();
+    host.scheduler.tick(1, false, 1, DISK);
+    host.ask(Proposal::of(Op::OPEN_SESSION).into());
+    assert!(host.last_entry() > before, "the log has room for what adds no data");
 }
 
 #[test]
@@ -85,6 +89,10 @@ fn when_the_caller_of_a_backup_has_left_the_database_is_thawed_without_holding_u
     assert!(matches!(host.responses.remove(&ticket), Some(Ok(Answer::Backup(_)))));
     host.run();
     assert!(matches!(host.file_task.take(), Some(FileTask::Checkpoint)));
+
+    host.now_ms += 60_000;
+    host.run();
+    assert!(!host.scheduler.replica().raft().may_lead(NodeId(1)), "its checkpoint hangs");
 
     host.ask(Request::Backup);
     for _ in 0..3 {

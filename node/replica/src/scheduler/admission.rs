@@ -19,6 +19,9 @@ use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ti
 /// Maximum of the requests that have not been looked at, and of those that are parked.
 const WAITING_MAX: usize = 4096;
 
+/// A follower is sent no more at a time, so further uncommitted data would only delay renewals.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     /// The operations for the next entry.
@@ -89,6 +92,8 @@ impl Admission {
             if self.must_park(cx, &proposal.op) {
                 self.parked_bytes += proposal.op.weight_bytes();
                 self.parked.push((ticket, proposal));
+            } else if proposal.op.adds_data() && is_log_crowded(cx, admitted_bytes) {
+                cx.respond(ticket, Err(Refused::Overloaded { limit_bytes: new_data_bytes_max(cx) }));
             } else if !((proposal.wait.is_some() || proposal.op.adds_data()) && is_gone(ticket)) {
                 admitted_bytes += proposal.op.weight_bytes();
                 self.gates.holds_new_data |= is_log_crowded(cx, admitted_bytes);
@@ -106,7 +111,7 @@ impl Admission {
         }
     }
 
-    /// Operations beyond the limits pass, and the replica accepts or refuses them.
+    /// Operations beyond the limits pass if the log has room for them.
     fn must_park(&self, cx: &Context, op: &Op) -> bool {
         let bytes_max = cx.settings.budget.held_bytes();
         let is_held = self.gates.holds_new_data && op.adds_data() && self.parked_bytes < bytes_max;
@@ -151,9 +156,13 @@ impl Gates {
     }
 }
 
-/// New data must leave room among the uncommitted entries for renewals and results.
 fn is_log_crowded(cx: &Context, coming_bytes: usize) -> bool {
-    cx.leads() && cx.raft().uncommitted_bytes() + coming_bytes > cx.settings.raft.uncommitted_bytes_max / 2
+    cx.leads() && cx.raft().uncommitted_bytes() + coming_bytes > new_data_bytes_max(cx)
+}
+
+/// New data must leave room among the uncommitted entries for renewals and results.
+fn new_data_bytes_max(cx: &Context) -> usize {
+    (cx.settings.raft.uncommitted_bytes_max / 2).min(IN_FLIGHT_BYTES_MAX)
 }
 
 fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>) {

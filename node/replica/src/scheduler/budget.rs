@@ -22,7 +22,7 @@ const PROGRAM_BYTES: u64 = 64 * MB;
 const UNCOMMITTED_BYTES_MIN: u64 = 8 << 20;
 
 const HELD_BYTES_MIN: u64 = 4 << 20;
-const HELD_BYTES_MAX: u64 = 32 << 20;
+const HELD_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {

@@ -104,7 +104,7 @@ impl Scheduler {
     fn unfitness(&self) -> Option<&'static str> {
         if self.resync.is_corrupt() {
             Some("its state database is corrupt")
-        } else if self.handover.is_state_hanging(&self.cx) {
+        } else if self.handover.is_state_hanging(&self.cx) || self.sending.is_checkpoint_hanging(&self.cx) {
             Some("its state database hangs")
         } else if !self.cx.disk.has_room_for(0) {
             Some("its disk is almost full")

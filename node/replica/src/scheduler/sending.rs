@@ -163,7 +163,7 @@ impl Sending {
             frozen.phase = Phase::Sealing;
             return Some(FileTask::Seal);
         }
-        self.thawing.next_file_task(self.wal_bytes, cx.spare_disk_bytes()).or_else(|| self.reads.pop_front())
+        self.thawing.next_file_task(cx.now_ms, self.wal_bytes, cx.spare_disk_bytes()).or_else(|| self.reads.pop_front())
     }
 
     pub(super) fn checkpointed(&mut self) {
@@ -295,6 +295,10 @@ impl Sending {
 
     pub(super) fn holds_writes(&self) -> bool {
         self.thawing.holds_writes(self.wal_bytes)
+    }
+
+    pub(super) fn is_checkpoint_hanging(&self, cx: &Context) -> bool {
+        self.thawing.hangs(cx.now_ms)
     }
 
     pub(super) fn is_frozen(&self) -> bool {

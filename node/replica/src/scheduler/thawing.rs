@@ -8,17 +8,19 @@ use crate::storage::tasks::{FileTask, StateTask};
 /// What is written during the checkpoint takes space in the Raft log, in the write-ahead log, and then in the file.
 const COPIES_OF_NEW_DATA: u64 = 3;
 
-/// Also on a large disk, a checkpoint that hangs must end in held writes, because those make a leader hand over.
-const NEW_BYTES_MAX: u64 = 1 << 30;
+/// A checkpoint hangs if it takes so long, beyond the time for copying at the lowest rate.
+const HANGING_MS: u64 = 15_000;
+const COPIED_BYTES_PER_MS_MIN: u64 = 10_000;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Thawing {
     #[default]
     Idle,
     CheckpointDue,
-    /// Writes wait once the write-ahead log is longer than this, so that they cannot take the space that the checkpoint needs.
+    /// Writes wait once the write-ahead log is longer than `wal_bytes_max`, so that they cannot take the space that the checkpoint needs.
     Checkpointing {
         wal_bytes_max: u64,
+        deadline_ms: u64,
     },
     ThawDue,
 }
@@ -36,15 +38,22 @@ impl Thawing {
     }
 
     pub(super) fn holds_writes(&self, wal_bytes: u64) -> bool {
-        matches!(self, Thawing::Checkpointing { wal_bytes_max } if wal_bytes > *wal_bytes_max)
+        matches!(self, Thawing::Checkpointing { wal_bytes_max, .. } if wal_bytes > *wal_bytes_max)
     }
 
-    pub(super) fn next_file_task(&mut self, wal_bytes: u64, spare_disk_bytes: u64) -> Option<FileTask> {
+    pub(super) fn hangs(&self, now_ms: u64) -> bool {
+        matches!(self, Thawing::Checkpointing { deadline_ms, .. } if now_ms > *deadline_ms)
+    }
+
+    pub(super) fn next_file_task(&mut self, now_ms: u64, wal_bytes: u64, spare_disk_bytes: u64) -> Option<FileTask> {
         if *self != Thawing::CheckpointDue {
             return None;
         }
         let new_bytes_max = spare_disk_bytes.saturating_sub(wal_bytes) / COPIES_OF_NEW_DATA;
-        *self = Thawing::Checkpointing { wal_bytes_max: wal_bytes + new_bytes_max.min(NEW_BYTES_MAX) };
+        *self = Thawing::Checkpointing {
+            wal_bytes_max: wal_bytes + new_bytes_max,
+            deadline_ms: now_ms + HANGING_MS + wal_bytes / COPIED_BYTES_PER_MS_MIN,
+        };
         Some(FileTask::Checkpoint)
     }
 
