@@ -1,7 +1,7 @@
 //! Decides which settings and handlers are in effect on a node, and whether its file differs from the rest of the cluster.
 //!
 //! Settings act through the log of group 1. Until the first `config apply`, its leader writes there what the files of a majority of the
-//! voters agree on. Handlers never enter the log: nodes tell each other only their names.
+//! voters, and of all members, agree on. Handlers never enter the log: nodes tell each other only their names.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
 
 use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_placement::Placement;
-use raftdeck_raft::NodeId;
+use raftdeck_raft::{Membership, NodeId};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, QueueSettings, RetentionScope, SettingDifference},
     wire::NodeConfig,
@@ -96,7 +96,7 @@ impl ConfigSources {
 
     /// The settings that `leader`, which is this node, must write into the log of group 1, if any.
     #[must_use]
-    pub fn agreement(&self, leader: NodeId, voters: &BTreeSet<NodeId>) -> Option<ClusterSettings> {
+    pub fn agreement(&self, leader: NodeId, membership: &Membership) -> Option<ClusterSettings> {
         if self.is_applied() || self.lacks_settings() {
             return None;
         }
@@ -106,9 +106,12 @@ impl ConfigSources {
             ClusterSettings::agreed(&Vec::from_iter(files.map(|(_, file)| file)), nodes.len(), self.stored.as_ref())
         };
         // With several groups, the voters of group 1 may be a minority of the nodes, and change by themselves.
-        let of_voters = vote(voters)?;
-        let of_all = vote(&self.files_of_peers().map(|(node, _)| node).chain(voters.iter().copied()).collect())?;
-        self.stored.as_ref().is_none_or(|stored| of_all == of_voters && of_all != *stored).then_some(of_all)
+        let of_voters = vote(&membership.voters)?;
+        let of_all = vote(&membership.members());
+        match &self.stored {
+            Some(stored) => of_all.filter(|of_all| *of_all == of_voters && of_all != stored),
+            None => of_all.or(Some(of_voters)),
+        }
     }
 
     fn combine(&mut self) {
@@ -262,10 +265,17 @@ mod tests {
 
     /// What node 1 of three voters writes, if the files of the connected nodes keep so many jobs.
     fn agreed(files: &[u64], stored: Option<Op>) -> Option<u64> {
+        agreed_among(files.len() as u64, files, stored)
+    }
+
+    fn agreed_among(members: u64, files: &[u64], stored: Option<Op>) -> Option<u64> {
         let mut node = keeping(files[0]);
         (2..).zip(&files[1..]).for_each(|(id, jobs)| node.heard(NodeId(id), Some(keeping(*jobs).report())));
         node.set_stored(&stored.map(|op| logged(&op)).unwrap_or_default());
-        Some(node.agreement(NodeId(1), &[1, 2, 3].map(NodeId).into())?.jobs.keep_finished)
+        let mut membership = Membership::of([1, 2, 3].map(NodeId));
+        let learner = |id| (NodeId(id), raftdeck_raft::Learner { promote: false, storage: None });
+        membership.learners = (4..=members).map(learner).collect();
+        Some(node.agreement(NodeId(1), &membership)?.jobs.keep_finished)
     }
 
     #[test]
@@ -277,6 +287,7 @@ mod tests {
         assert_eq!(agreed(&[5, 6, 7, 5, 5], stored()), None, "nodes 4 and 5 have no vote");
         assert_eq!(agreed(&[9, 5, 5], stored()), Some(5));
         assert_eq!(agreed(&[9, 5, 5, 9, 9], stored()), None, "most nodes have another file");
+        assert_eq!(agreed_among(5, &[9, 5, 5], stored()), None, "nodes that are down count too");
         assert_eq!(agreed(&[5, 5, 5], Some(Op::Configure(ConfigChange::Settings(keeping(9).report().settings)))), None);
     }
 

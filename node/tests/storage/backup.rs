@@ -119,7 +119,7 @@ fn a_survivor_continues_alone_with_its_whole_log() {
     assert_eq!((&survivor.identity, survivor.damage), (&in_cluster("test", 1), None));
     assert_eq!(survivor.members, [1, 2, 17].map(NodeId).into(), "entry 17 has the last membership");
 
-    recover(&directory, &survivor, "new").unwrap();
+    recover(&directory, &survivor, "new", &Default::default()).unwrap();
     assert!(matches!(open(&home, "test", 1), Err(StorageError::OtherNode { .. })));
     let mut all = with_entries(0).1;
     persist(&mut all, 20, 3);
@@ -143,7 +143,7 @@ fn a_survivor_with_a_damaged_disk_keeps_what_is_left() {
     let directory = Directory::open(&before.data()).unwrap();
     let survivor = survey(&directory).unwrap();
     assert_eq!((survivor.last, survivor.damage), (Index(20), damage(25, 3)));
-    recover(&directory, &survivor, "new").unwrap();
+    recover(&directory, &survivor, "new", &Default::default()).unwrap();
     let opened = open(&before, "new", 1).unwrap();
     assert_eq!((opened.found.hard.damage, opened.machine.applied()), (None, 20 + SKIPPED));
 }

@@ -31,7 +31,7 @@ fn an_old_copy_starts_as_a_new_member() {
 fn an_old_copy_can_be_recovered() {
     let (home, _) = restored();
     let files = Directory::open(&home.data()).unwrap();
-    restore::recover(&files, &restore::survey(&files).unwrap(), "test").unwrap();
+    restore::recover(&files, &restore::survey(&files).unwrap(), "test", &Default::default()).unwrap();
     assert!(home.open().machine.service().jobs.job(raftdeck_jobs::JobId(1)).is_some());
 }
 
@@ -53,7 +53,7 @@ fn a_corrupt_or_missing_generation_does_not_make_a_directory_look_old() {
 fn an_old_copy_of_the_only_voter_is_kept_until_the_operator_accepts_it() {
     let (home, _) = restored();
     let files = Directory::open(&home.data()).unwrap();
-    restore::recover(&files, &restore::survey(&files).unwrap(), "test").unwrap();
+    restore::recover(&files, &restore::survey(&files).unwrap(), "test", &Default::default()).unwrap();
     let copy = home.copy();
     let hash = home.open().machine.state_hash();
     fs::remove_dir_all(home.data()).unwrap();

@@ -78,14 +78,6 @@ impl Order {
         Ok(())
     }
 
-    /// The only voter is a majority, so a file that the lost nodes had outvoted would take effect, and might delete jobs. The
-    /// agreed settings then stay as after a `config apply`.
-    fn keep_settings(&self, placement: &raftdeck_placement::Placement) -> Option<Op> {
-        let agreed = &placement.agreed().settings;
-        let differs = ClusterSettings::parse(agreed).ok()? != *self.file_settings.as_ref()?;
-        (differs && placement.config().version == 0).then(|| Op::Configure(ConfigChange::Settings(agreed.clone())))
-    }
-
     /// Makes a state the first of the new generation, and returns where its log begins. `end` is where the old one ends, and
     /// `term` is the highest that this node has seen.
     ///
@@ -108,7 +100,7 @@ impl Order {
             checked = checked.and(placement.clone().apply(&ops[1]));
         }
         checked.map_err(|why| Refused::NotNow(why.to_string()))?;
-        ops.extend(self.keep_settings(placement));
+        ops.extend(self.file_settings.as_ref().and_then(|file| settings_kept(placement, file)));
         apply(machine, ops);
         let steps = u64::from(generation - before);
         machine.skip(steps * PER_GENERATION);
@@ -147,6 +139,20 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
 pub(crate) fn forget_addresses(machine: &mut Machine) {
     if !machine.service().placement.config().addresses.is_empty() {
         apply(machine, vec![Op::Configure(ConfigChange::ForgetAddresses)]);
+    }
+}
+
+/// The only voter is a majority, so a file that the lost nodes had outvoted would take effect, and might delete jobs. The
+/// agreed settings then stay as after a `config apply`.
+fn settings_kept(placement: &raftdeck_placement::Placement, file: &ClusterSettings) -> Option<Op> {
+    let agreed = &placement.agreed().settings;
+    let differs = ClusterSettings::parse(agreed).ok()? != *file;
+    (differs && placement.config().version == 0).then(|| Op::Configure(ConfigChange::Settings(agreed.clone())))
+}
+
+pub(crate) fn keep_settings(machine: &mut Machine, file: &ClusterSettings) {
+    if let Some(op) = settings_kept(&machine.service().placement, file) {
+        apply(machine, vec![op]);
     }
 }
 

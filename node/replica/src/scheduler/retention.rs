@@ -64,8 +64,7 @@ impl Retention {
         if self.basis.replace(basis) == Some(basis) && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms) {
             return false;
         }
-        let agreed =
-            if basis.may_agree { config.agreement(cx.raft().id(), &cx.raft().membership().voters) } else { None };
+        let agreed = if basis.may_agree { config.agreement(cx.raft().id(), cx.raft().membership()) } else { None };
         self.agree_again_ms = agreed.is_some().then_some(cx.now_ms + REPEAT_AFTER_MS);
         cx.replica.set_agreement(agreed.map(|settings| settings.to_toml()));
 

@@ -17,7 +17,7 @@ use raftdeck_raft::{
     Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
 };
 use raftdeck_shared::{
-    cluster::{ClusterFile, JobSettings},
+    cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
     wire::BackupSource,
 };
 use tokio_rusqlite::rusqlite::Connection;
@@ -227,7 +227,12 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
 ///
 /// # Errors
 /// The directory is in use, or the disk fails. The call can be repeated.
-pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Result<(), StorageError> {
+pub fn recover(
+    files: &dyn Files,
+    survivor: &Survivor,
+    cluster_id: &str,
+    file: &ClusterFile,
+) -> Result<(), StorageError> {
     // The operator has accepted that data may be lost, so an old copy is good enough.
     files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
     let mut opened = open_groups(files, 1, &survivor.identity)?;
@@ -238,6 +243,7 @@ pub fn recover(files: &dyn Files, survivor: &Survivor, cluster_id: &str) -> Resu
         apply(state, machine, entry)?;
     }
     recovery::forget_addresses(machine);
+    recovery::keep_settings(machine, &ClusterSettings::of(file, RetentionScope::Cluster));
     let term = found.hard.term;
     begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
 }

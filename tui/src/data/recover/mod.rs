@@ -177,7 +177,8 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     }
     let (old, id) = (survivor.clone(), cluster_id.clone());
     let recovered = directory.clone();
-    blocking("the new cluster is begun", move || recover(&recovered, &old, &id).map_err(failed)).await?;
+    let new_file = file.clone();
+    blocking("the new cluster is begun", move || recover(&recovered, &old, &id, &new_file).map_err(failed)).await?;
     directory.give_to_owner().map_err(|error| format!("{}: {error}", data.display()))?;
     if let Some(folder) = &folder {
         folder.change(|file| {
