@@ -26,6 +26,8 @@ use super::{
 };
 use crate::handle::Handle;
 
+const REMOVED: &str = "this node was removed, and cannot check users; ask another one";
+
 /// A call that waits compares the expiry of its token with the clock this often, because the clock may be set.
 const EXPIRY_EVERY: Duration = Duration::from_secs(5);
 
@@ -168,7 +170,7 @@ impl Caller {
         if self.is_left_to_etcd(path) {
             return Ok(());
         }
-        self.logged(self.principal.check(path))?;
+        self.logged(self.principal.check(path)).map_err(|denial| self.unless_removed(denial))?;
         let Some(checks) = &self.checks else { return Ok(()) };
         if let Principal::Node(node) = self.principal
             && permissions::needs_membership(path)
@@ -176,7 +178,7 @@ impl Caller {
             forwarded::check_member(node, &checks.book)?;
         }
         if self.principal.user().is_some() && *checks.is_removed.borrow() && permissions::needs_users(path, 1) {
-            return Err(Status::failed_precondition("this node was removed, and cannot check users; ask another one"));
+            return Err(Status::failed_precondition(REMOVED));
         }
         if self.principal.user().is_some()
             && checks.handle.replica_state().borrow().applied == 0
@@ -187,6 +189,12 @@ impl Caller {
             ));
         }
         Ok(())
+    }
+
+    /// The users of a removed node no longer change, so its denial may be out of date.
+    fn unless_removed(&self, denial: Status) -> Status {
+        let is_removed = self.checks.as_ref().is_some_and(|checks| *checks.is_removed.borrow());
+        if is_removed { Status::failed_precondition(REMOVED) } else { denial }
     }
 
     /// Checks that the grant with which a stream began still applies. If not, the client must call again.
@@ -296,7 +304,10 @@ impl Caller {
             Denial::InvalidToken if !state.in_touch => {
                 Status::failed_precondition("this node does not know the token, and has no leader")
             }
-            denial => denied(name, denial),
+            Denial::InvalidToken if state.is_refilling || state.applied == 0 => {
+                Status::failed_precondition("this node does not know the token, and has not caught up")
+            }
+            denial => self.unless_removed(denied(name, denial)),
         })?;
         let mut tokens = users.get(name).into_iter().flat_map(|user| &user.tokens);
         caller.expires_ms = tokens.find(|token| proof == Proof::Token(token.hash)).map(|token| token.expires_ms);

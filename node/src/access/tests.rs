@@ -91,6 +91,26 @@ fn a_node_that_cannot_check_users_sends_clients_of_keys_to_another() {
 }
 
 #[test]
+fn a_removed_node_denies_nothing_for_good() {
+    let book = raftdeck_host::address_book::AddressBook::of(&Default::default());
+    let checks = caller::Checks::new(&[crate::handle::channel().0], book.into(), tokio::sync::watch::Sender::new(true));
+    let viewer = Principal::Client { name: "a".into(), grant: Grant::of(Role::Viewer).into() };
+    let refusal = Caller::new(viewer, None, Some(checks.into())).check("/raftdeck.v1.Jobs/Submit").unwrap_err();
+    assert_eq!(refusal.code(), tonic::Code::FailedPrecondition);
+}
+
+#[test]
+fn an_empty_node_that_hears_its_leader_does_not_reject_a_token() {
+    let (handle, inbox) = crate::handle::channel();
+    inbox.replica_state.send_modify(|state| state.in_touch = true);
+    let request =
+        tonic::codegen::http::Request::post("/raftdeck.v1.Jobs/Submit").header("authorization", "Bearer ann.secret");
+    let refusal =
+        Caller::new(Principal::Unknown, None, Some(checks(&[handle]).into())).enter(&mut request.body(()).unwrap());
+    assert_eq!(refusal.unwrap_err().code(), tonic::Code::FailedPrecondition);
+}
+
+#[test]
 fn an_admin_with_prefixes_has_no_way_to_other_keys() {
     let grant = Grant { key_prefixes: ["a/".into()].into(), ..Grant::of(Role::Admin) };
     let admin = Principal::Client { name: "a".into(), grant: grant.into() };

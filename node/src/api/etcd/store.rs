@@ -225,9 +225,14 @@ impl Store {
         status
     }
 
-    /// Waits until the replica has moved to another node. A watch would wait in vain from then on.
+    /// Waits until the replica has moved to another node, or this node was removed. A watch would wait in vain from then on.
     pub(super) async fn moved_away(&self) -> Status {
-        let _ = self.context.table.subscribe().wait_for(|table| !self.has_replica(table.as_ref())).await; // The sender is in the context.
+        let mut table = self.context.table.subscribe();
+        let mut is_removed = self.context.is_removed.subscribe();
+        tokio::select! {
+            _ = table.wait_for(|table| !self.has_replica(table.as_ref())) => {}
+            _ = is_removed.wait_for(|is_removed| *is_removed) => {}
+        }
         self.no_replica()
     }
 
