@@ -1,6 +1,6 @@
 //! Records the times in which a replica has no leader.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use raftdeck_host::clock::wall_ms;
 use raftdeck_raft::{GroupId, Raft, RoleKind, Term};
@@ -8,6 +8,7 @@ use raftdeck_shared::{
     cluster::Timing,
     wire::{JournalRecord, LeaderGap},
 };
+use raftdeck_types::duration::millis;
 
 use super::Journal;
 
@@ -28,15 +29,17 @@ pub(crate) struct Gaps {
     journal: Arc<Journal>,
     timing: Timing,
     contact: Contact,
+    last_step: Instant,
 }
 
 impl Gaps {
     pub(crate) fn new(journal: Arc<Journal>, timing: Timing) -> Gaps {
-        Gaps { journal, timing, contact: Contact::Starting }
+        Gaps { journal, timing, contact: Contact::Starting, last_step: Instant::now() }
     }
 
     /// Takes the state of the replica after a step.
     pub(crate) fn follow(&mut self, group: GroupId, raft: &Raft) {
+        self.note_pause(group);
         if raft.in_touch() {
             if let Contact::Lost(gap) = self.contact {
                 self.record(LeaderGap { until_ms: Some(wall_ms()), term_after: raft.term().0, ..gap });
@@ -68,6 +71,19 @@ impl Gaps {
             self.contact = Contact::Lost(gap);
         } else {
             self.contact = Contact::NotExpected;
+        }
+    }
+
+    /// Even an idle replica takes a step in each election timeout. A paused process counts no ticks, so only this shows its gap.
+    fn note_pause(&mut self, group: GroupId) {
+        let paused_ms = millis(std::mem::replace(&mut self.last_step, Instant::now()).elapsed());
+        if let Contact::InTouch { term, leads } = self.contact
+            && paused_ms > 2 * self.timing.election_max_ms
+        {
+            let since_ms = wall_ms().saturating_sub(paused_ms);
+            let gap = LeaderGap { group: group.0, since_ms, term_before: term.0, led: leads, ..LeaderGap::default() };
+            self.record(gap);
+            self.contact = Contact::Lost(gap);
         }
     }
 
