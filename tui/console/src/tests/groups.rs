@@ -170,3 +170,16 @@ fn a_mark_does_not_follow_to_another_group_and_a_question_names_its_key() {
     let screen = console.draw(100, 30);
     assert!(screen.contains("keys delete a --group 2"), "{screen}");
 }
+
+#[test]
+fn a_typed_command_acts_on_the_group_that_is_shown_unless_it_names_one() {
+    for (line, meant) in
+        [("keys delete a", "keys delete a --group 2"), ("keys delete a --group 1", "keys delete a --group 1")]
+    {
+        let mut console = console(3);
+        console.enter("group g2");
+        console.enter(line);
+        let screen = console.draw(100, 30);
+        assert!(screen.contains(meant), "{screen}");
+    }
+}

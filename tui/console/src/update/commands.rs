@@ -58,7 +58,7 @@ pub(crate) fn cluster(model: &Model) -> Cluster {
     let timeouts = world.nodes.iter().filter_map(node::Node::last_status).map(|status| status.election_timeout_ms);
     let live = world.nodes.iter().filter_map(node::Node::live_status);
     let groups = world.groups();
-    // As on the command line, a command that names no group is about the first.
+    // As on the command line, these two are those of the first group.
     let (leader, network) = match groups.first() {
         Some(first) => (first.leader, first.network.clone()),
         None => (overview.leader.and_then(|slot| world.node(slot)?.id), overview.network),
@@ -93,6 +93,7 @@ fn prepare(model: &Model, cluster: &Cluster, command: Command) -> Result<Command
     }
     check_live(model, command.verb.name)?;
     let mut command = command.with_leader(cluster, Some(model.live.group()))?;
+    command.default_to_group(model.live.group());
     command.check_in_console(cluster)?;
     if command.preview(cluster)?.is_some_and(|preview| preview.loses_quorum) {
         command.force();

@@ -263,6 +263,17 @@ impl Command {
         self.add(&["--for", &format_duration(duration)]);
     }
 
+    /// Lets a command that acts on one group, and names none, act on this one instead of the first.
+    pub fn default_to_group(&mut self, group: GroupId) {
+        let acts_on_one =
+            self.verb.parser().get_arguments().any(|option| option.get_id() == "group" && option.is_global_set());
+        let names_one =
+            self.arguments().take_while(|word| *word != "--").any(|word| word.split('=').next() == Some("--group"));
+        if acts_on_one && !names_one && group != GroupId::FIRST {
+            self.add(&["--group", &group.0.to_string()]);
+        }
+    }
+
     /// Accepts that the cluster loses its quorum for good.
     pub fn force(&mut self) {
         self.add(&["--force"]);
