@@ -248,7 +248,10 @@ async fn gather(target: &Target) -> Result<View, Failure> {
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let mut view = gather(target).await?;
     let start = Instant::now();
-    while report(&view).outages.iter().max() == Some(&State::Electing) && start.elapsed() < ELECTION_WITHIN {
+    let may_elect = |view: &View| {
+        report(view).outages.iter().max() == Some(&State::Electing) || view.unreachable_leader().is_some()
+    };
+    while may_elect(&view) && start.elapsed() < ELECTION_WITHIN {
         tokio::time::sleep(ELECTION_LOOK_EACH).await;
         view = gather(target).await?;
     }
@@ -268,6 +271,14 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     out.print(&report, || report.text(out.columns))?;
     if let Some(outage) = report.outage() {
         return Err(outage.into());
+    }
+    if let Some(row) = view.unreachable_leader() {
+        return Err(format!(
+            "{} leads, but does not answer at {}: clients that cannot reach it fail",
+            row.name(),
+            row.member.api
+        )
+        .into());
     }
     if let Some(status) = view.statuses().find(|status| status.second_copy) {
         let name = view.name_of(status.node);

@@ -132,7 +132,7 @@ async fn a_problem_and_the_maximum_wait_outlast_a_restart_and_the_remedy_ends_th
 }
 
 #[tokio::test]
-async fn a_leader_that_only_this_client_cannot_reach_is_no_outage() {
+async fn a_leader_that_only_this_client_cannot_reach_is_reported_as_such() {
     let cluster = Cluster::start(3, "");
     let seen_without_leader = async || {
         let leader = cluster.wait_for_leader().await;
@@ -141,23 +141,32 @@ async fn a_leader_that_only_this_client_cannot_reach_is_no_outage() {
         fs::write(&path, fs::read_to_string(cluster.path("cluster.toml"))?.replace(&api, "127.0.0.1:2"))?;
         let output = Cluster::call_elsewhere(&["--cluster", path.to_str().unwrap(), "status", "--json"]);
         let status: Value = serde_json::from_str(&output.out)?;
-        wanted(status, |status| status["leader"] == leader.name && status["can_commit"] == true)
+        let has_failed = output.code == 1 && output.err.contains("leads, but does not answer at 127.0.0.1:2");
+        wanted(status, |status| has_failed && status["leader"] == leader.name && status["can_commit"] == true)
     };
     wait_for("the leader that its followers name", WITHIN, seen_without_leader).await;
 }
 
 #[tokio::test]
 async fn a_file_that_differs_does_not_take_effect_through_a_recovery() {
-    let cluster = Cluster::start(2, "[jobs]\nkeep_finished = 777\n");
-    cluster.run("submit echo a --wait");
-    let path = cluster.path("cluster.toml");
-    fs::write(&path, fs::read_to_string(&path).unwrap().replace("keep_finished = 777", "keep_finished = 5")).unwrap();
-    cluster.run("reload n1");
-    cluster.run("kill --hard n2");
-    let recover =
-        async || wanted(cluster.call(&["recover", "--group", "1", "--accept-data-loss"]).code, |code| *code == 0);
-    wait_for("the recovery", WITHIN, recover).await;
-    cluster.run("submit echo b --wait");
-    let settings = cluster.run("config show");
-    assert!(settings.contains("keep_finished = 777"), "{settings}");
+    for source in [&["--group", "1"][..], &["n1"]] {
+        let cluster = Cluster::start(2, "[jobs]\nkeep_finished = 777\n");
+        cluster.run("submit echo a --wait");
+        let path = cluster.path("cluster.toml");
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace("keep_finished = 777", "keep_finished = 5"))
+            .unwrap();
+        cluster.run("reload n1");
+        cluster.run("kill --hard n2");
+        if source == ["n1"] {
+            cluster.run("down");
+        }
+        let recover = async || {
+            wanted(cluster.call(&[&["recover", "--accept-data-loss"], source].concat()).code, |code| *code == 0)
+        };
+        wait_for("the recovery", WITHIN, recover).await;
+        cluster.run("restart n1");
+        cluster.run("submit echo b --wait");
+        let settings = cluster.run("config show");
+        assert!(settings.contains("keep_finished = 777"), "{settings}");
+    }
 }

@@ -139,7 +139,8 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
         let followers = all().filter(|(status, own)| {
             is_running(status) && own.term == term && own.leader == node.0 && own.in_touch && hears(status, node.0)
         });
-        followers.count() > voters.len() / 2
+        // Its own vote completes the majority.
+        followers.count() >= (voters.len() / 2).max(1)
     };
     let silent_leader = || voters.iter().find(|node| !answers(node) && is_followed(node));
     let leader = leader.map(|(node, _)| node).or_else(silent_leader).copied();
@@ -214,9 +215,8 @@ mod tests {
     fn a_leader_that_does_not_answer_leads_while_its_followers_hear_it() {
         let heard = |ms| {
             after(|nodes| {
-                nodes.remove(0);
+                nodes.drain(..2);
                 for node in nodes {
-                    node.election_timeout_ms = 300;
                     node.peers = vec![PeerStatus {
                         node: 1,
                         link: LinkState::Up.into(),
@@ -226,7 +226,7 @@ mod tests {
                 }
             })
         };
-        assert_eq!([heard(20), heard(250)], [(State::Degraded, Some(1)), (State::Electing, None)]);
+        assert_eq!([heard(20), heard(2_000)], [(State::Degraded, Some(1)), (State::Electing, None)]);
     }
 
     #[test]

@@ -13,12 +13,16 @@
 use std::collections::BTreeSet;
 
 use raftdeck_shared::{
+    faults::WHOLE_PPM,
     ids::NodeId,
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
 
 /// No client waits for so slow a write.
 const HANGING_WRITE_MS: u32 = 10_000;
+
+/// A leader states no election timeout, so this stands for it.
+const HEARD_MS: u64 = 1_000;
 
 pub type Nodes = BTreeSet<NodeId>;
 
@@ -109,7 +113,7 @@ pub fn is_frozen(status: &NodeStatus) -> bool {
 /// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
 pub fn hears(status: &NodeStatus, node: u64) -> bool {
     let peer = status.peers.iter().find(|peer| peer.node == node && peer.link() == LinkState::Up);
-    peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms / 2)
+    peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(HEARD_MS))
 }
 
 /// Whether a replica whose log ends at `last` does not count, in a group that has committed up to `commit`. A new data directory
@@ -151,6 +155,14 @@ impl Network {
             let node = NodeId(status.node);
             network.up.insert(node);
             frozen.extend(is_frozen(status).then_some(node));
+            for fault in status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref()) {
+                // Its connection stays open.
+                if let Fault::Link(link) = fault
+                    && link.loss_ppm >= WHOLE_PPM
+                {
+                    network.cut(node, NodeId(link.peer));
+                }
+            }
             for peer in &status.peers {
                 match peer.link() {
                     LinkState::Up => drop(network.up.insert(NodeId(peer.node))),

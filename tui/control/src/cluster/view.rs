@@ -100,8 +100,9 @@ impl View {
         let is_asked = |known: &wire::MemberAddress| {
             self.rows.iter().any(|row| row.id() == Some(known.node) || row.member.api == known.api)
         };
-        let known = self.newest().into_iter().flat_map(|status| &status.known);
-        let later = known.filter(|known| self.has_member(known.node) == Some(true) && !is_asked(known));
+        // An empty node knows only the nodes of its file.
+        let known = self.newest().or_else(|| self.statuses().next()).into_iter().flat_map(|status| &status.known);
+        let later = known.filter(|known| self.has_member(known.node) != Some(false) && !is_asked(known));
         later.map(Member::of_address).collect()
     }
 
@@ -168,13 +169,21 @@ impl View {
         let newest = self.statuses().filter(|status| status.leader != 0).max_by_key(|status| status.term)?;
         let (term, leader) = (newest.term, newest.leader);
         let agrees = |status: &&NodeStatus| status.term == term && status.leader == leader;
-        let agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect();
+        let mut agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect();
+        let is_heard = self.statuses().filter(agrees).all(|status| hears(status, leader));
+        agree.extend(is_heard.then_some(NodeId(leader)));
         let is_majority = self.voters().majority(|voter| agree.contains(&voter)) || agree.len() > self.rows.len() / 2;
         let leads = |status: &NodeStatus| status.term == term && status.role == i32::from(Role::Leader);
         let asked = self.rows.iter().find(|row| row.id() == Some(leader));
-        let is_heard = self.statuses().filter(agrees).all(|status| hears(status, leader));
         let itself = asked.is_none_or(|row| row.status.as_ref().map_or(is_heard, leads));
         (itself && is_majority).then_some(leader)
+    }
+
+    /// A leader of any group that was asked and did not answer. Other nodes only redirect to it, so requests may fail.
+    pub fn unreachable_leader(&self) -> Option<&Row> {
+        let leaders: Nodes =
+            self.groups().iter().filter_map(|group| group.leader).chain(self.leader_id().map(NodeId)).collect();
+        self.rows.iter().find(|row| row.status.is_none() && row.id().is_some_and(|id| leaders.contains(&NodeId(id))))
     }
 
     /// The status of the leader, if it was asked.

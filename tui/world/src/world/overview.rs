@@ -84,7 +84,8 @@ fn unreachable_leader(nodes: &[Node]) -> Option<Slot> {
     let follows =
         |status: &&Status| status.term == newest.term && status.leader == newest.leader && hears(status, newest.leader);
     let followers: Nodes = informed.filter(follows).map(Status::id).collect();
-    voters(nodes).majority(|voter| followers.contains(&voter)).then_some(Slot(at))
+    let has_majority = voters(nodes).majority(|voter| voter.0 == newest.leader || followers.contains(&voter));
+    (has_majority && !followers.is_empty()).then_some(Slot(at))
 }
 
 /// The status to take jobs from: that of the leader, or else of the node that has applied most.

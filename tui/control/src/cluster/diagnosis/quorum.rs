@@ -28,9 +28,9 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         |kind: Kind, node: u64, detail: &str| Finding::of(&kind.problem(node, detail), name_of(node), &name_of(node));
     let Some(newest) = with_voters.max_by_key(|status| log_end(status)) else {
         let (kind, detail) = if all_answer(statuses) {
-            (Kind::GroupLost, "no node has any data: were their volumes mounted?")
+            (Kind::GroupLost, "the nodes have no data: are their volumes mounted?")
         } else {
-            (Kind::NoQuorum, "no quorum: the nodes that answer have no data")
+            (Kind::CutOff, "it has no data, and no node with data answers")
         };
         return findings.extend(statuses.first().map(|status| finding(kind, status.node, detail)));
     };
@@ -79,8 +79,10 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
 }
 
 fn all_answer(statuses: &[&NodeStatus]) -> bool {
-    let mut known = statuses.iter().flat_map(|status| &status.known);
-    known.all(|known| statuses.iter().any(|status| status.node == known.node))
+    let mut known = statuses.iter().flat_map(|status| &status.known).peekable();
+    // The console keeps no addresses in its statuses, and a single empty node may only be waiting to join.
+    (known.peek().is_some() || statuses.len() > 1)
+        && known.all(|known| statuses.iter().any(|status| status.node == known.node))
 }
 
 fn health(statuses: &[&NodeStatus], newest: &NodeStatus) -> Vec<GroupHealth> {
