@@ -192,3 +192,23 @@ fn chaos_checks_that_the_majority_serves_beside_a_broken_minority() {
         assert!(fs::read_to_string(report).unwrap().contains(&minority));
     }
 }
+
+#[tokio::test]
+async fn the_only_link_between_two_followers_is_neither_restarted_nor_removed() {
+    let cluster = Cluster::with_options("--nodes 3 --enable-faults");
+    let leads = async || {
+        cluster.call(&["transfer", "n1"]);
+        wanted(cluster.wait_for_leader().await.node, |node| *node == 1)
+    };
+    wait_for("n1 as the leader", WITHIN, leads).await;
+    cluster.wait_until_equal().await;
+    cluster.run("link n2 n3 --loss 100% --for 10m");
+    let refusal = async || {
+        wanted(cluster.call(&["restart", "--rolling", "--within", "200ms"]).err, |error| {
+            error.contains("the others no quorum")
+        })
+    };
+    wait_for("a refusal", WITHIN, refusal).await;
+    let output = cluster.call(&["remove", "n1"]);
+    assert!(output.err.contains("--force removes it anyway"), "{output:?}");
+}

@@ -84,7 +84,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn of(target: &Target, view: &View) -> Cluster {
+    pub(super) fn of(target: &Target, view: &View) -> Cluster {
         let nodes = view.rows.iter().map(|row| Node {
             id: row.id().map(NodeId),
             name: row.name(),

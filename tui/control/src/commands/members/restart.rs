@@ -24,6 +24,7 @@ use crate::{
     commands::{
         cluster::Cluster,
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+        group_effect,
         preview::{LivePreview, Preview},
     },
     failure::Failure,
@@ -171,6 +172,14 @@ async fn next<'a>(
             return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
         }
         match next_restart(&left, restarted, &down, &groups) {
+            RestartStep::Restart(node)
+                if !down.contains(&node) && is_indispensable(&Cluster::of(target, &view), node) =>
+            {
+                Ok(Seen::NotYet(format!(
+                    "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
+                    view.name_of(node.0)
+                )))
+            }
             RestartStep::Restart(node) => Ok(Seen::Done(folder.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
             // The console has promised its user that no quorum ends.
@@ -187,6 +196,13 @@ async fn next<'a>(
         }
     })
     .await
+}
+
+/// Followers that are ready reach their leader, but may not reach each other.
+fn is_indispensable(cluster: &Cluster, node: NodeId) -> bool {
+    let after = cluster.worst_network(&[]).without(node);
+    let mut own = cluster.groups.iter().filter(|group| group.network.voters.contains(node));
+    own.any(|group| !group_effect::network(group, &after).has_quorum())
 }
 
 /// `commits` keeps what each group had committed when it was first seen with a leader. A replica that has so much has caught up.
