@@ -8,6 +8,7 @@ from celery import chord
 from celery_workers import Application
 from local_cluster import TIMEOUT, until
 from raftdeck import wire
+from raftdeck.celery.store import DAY, NOTICE
 
 
 class Site(Application):
@@ -33,6 +34,11 @@ class Site(Application):
         until(lambda: (own := self.client.get(job)).finished_at_ms or own.state == wire.JOB_STATE_SCHEDULED)
         return not self.client.get(job).finished_at_ms
 
+    def retry_postponed(self, job):
+        """A retry has no effect in the moment in which a worker holds the job."""
+        assert self.is_postponed(job)
+        until(lambda: self.client.retry(job) and any(event.what == "retried" for event in self.client.get(job).history))
+
     def discard_and_delete_one(self):
         claim = wire.ClaimRequest(worker="other", queues=["celery"], handlers=["*"], max_jobs=1, lease_ms=60_000)
         (job,) = self.client.call(claim).jobs
@@ -47,12 +53,12 @@ class Site(Application):
 def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_its_job(raftdeck_node, is_late):
     with Site(raftdeck_node, is_late) as site:
         client = site.client
-        worker = site.start("-c", "4")
-        results = {site.running(result): result for result in (site.task("hold").delay() for _ in range(4))}
+        worker = site.start("-c", "5")
+        results = {site.running(result): result for result in (site.task("hold").delay() for _ in range(5))}
         os.killpg(worker.pid, signal.SIGSTOP)
-        until(lambda: client.count("available") == 4)
+        until(lambda: client.count("available") == 5)
         deleted = site.discard_and_delete_one()
-        purged, revoked, cancelled = (job for job in results if job != deleted)
+        purged, revoked, terminated, cancelled = (job for job in results if job != deleted)
         client.pause("celery")
         site.task("add", 1, 1).delay()
         purge_count = site.app.control.purge()
@@ -66,6 +72,13 @@ def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_it
         until(lambda: not site.is_first_run_alive(cancelled))
         assert [site.is_first_run_alive(job) for job in (deleted, purged, revoked)] == [True] * 3
         assert (purge_count, is_postponed) == (1, not is_late)
+        if not is_late:
+            site.retry_postponed(purged)
+            until(lambda: client.get(purged).state == wire.JOB_STATE_SCHEDULED or site.processes_of(purged)[1:])
+            assert len(site.processes_of(purged)) == 1
+            assert site.is_postponed(terminated)  # Its worker has received it a second time.
+        site.app.control.revoke(results[terminated].id, terminate=True, destination=["w0@test"])
+        until(lambda: not site.is_first_run_alive(terminated))
         site.release()
         until(lambda: all(site.app.AsyncResult(results[job].id).successful() for job in (deleted, purged, revoked)))
 
@@ -74,21 +87,27 @@ def test_a_retry_runs_the_task_of_a_dead_worker_and_an_older_result_does_not_cou
     with Site(raftdeck_node) as site:
         client = site.client
         site.app.backend.mark_as_done("reused", "of an earlier job")
-        worker = site.start("-c", "3")
+        worker = site.start("-c", "4")
         callback = chord([site.task("hold"), site.task("add", 1, 1)], site.task("text", 1, immutable=True)).delay()
         part = site.running(callback.parent[0])
         reused, done = (site.running(site.task("hold", task_id=name).delay()) for name in ("reused", "done"))
+        reported = site.running(site.task("hold").delay())
         site.kill(worker)
         site.app.backend.mark_as_done("done", "of this job")
         site.release()
         site.start()
         assert client.wait(done, TIMEOUT).state == wire.JOB_STATE_COMPLETED
-        assert site.is_postponed(part)
-        until(lambda: client.retry(part) and any(event.what == "retried" for event in client.get(part).history))
+        site.retry_postponed(part)
         assert callback.get(TIMEOUT) == "x"
         assert site.is_postponed(reused)
         until(lambda: site.app.control.revoke("reused", terminate=True) or client.get(reused).finished_at_ms)
         assert client.get(reused).state == wire.JOB_STATE_CANCELLED
+
+        assert site.is_postponed(reported)
+        store = site.app.backend._store  # A worker that returns leaves this key.
+        store.put(store.key(f"outcomes/{reported}-1/"), NOTICE + b'["DISCARD", "late"]', DAY)
+        client.retry_all("state:scheduled")
+        assert (client.wait(reported, TIMEOUT).error, len(site.processes_of(reported))) == ("late", 1)
 
 
 def test_an_older_result_does_not_hide_the_loss_of_a_process(raftdeck_node):

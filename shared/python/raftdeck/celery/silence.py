@@ -7,7 +7,7 @@ in a key. The worker that gets the job next settles it with that outcome.
 import json
 import math
 from contextlib import suppress
-from itertools import pairwise
+from itertools import pairwise, takewhile
 
 from .. import jobs_pb2 as wire
 from ..caller import TIMEOUT
@@ -29,15 +29,16 @@ CLAIMED = "claimed"
 EXPIRED = "lease_expired"
 CANCELLED = "cancelled"
 RETRIED = "retried"
+ENDS = {"completed", "discarded", CANCELLED}
 
 STILL_RUNS = b"runs"
 STILL_RUNS_FOR = 60.0  # seconds
 
 
-def earlier_start(client: Client, lease: Lease) -> float | None:
+def earlier_start(client: Client, lease: Lease, late: "LateOutcomes") -> float | None:
     """If the task has started in a worker that has given no outcome, returns the Unix time of that worker's claim.
 
-    The time is infinite if the job cannot be read.
+    The time is infinite if the cluster cannot be read.
     """
     started_in = lease.noted_in(STARTED_STEP)
     if started_in == lease.job.attempt:
@@ -47,10 +48,11 @@ def earlier_start(client: Client, lease: Lease) -> float | None:
         return None
     try:
         job = client.get(lease.job.id)
+        since_expiry = set(takewhile(lambda what: what != EXPIRED, (event.what for event in reversed(job.history))))
+        if RETRIED in since_expiry and (since_expiry & ENDS or not late.has_worker_returned(lease)):
+            return None  # An operator wants it to run again.
     except Error:
         return math.inf
-    if next((event.what for event in reversed(job.history) if event.what in (EXPIRED, RETRIED)), None) == RETRIED:
-        return None  # An operator wants it to run again.
     claims = [event.at_ms for event in job.history if event.what == CLAIMED and event.attempt == started_in]
     return max(claims, default=job.submitted_at_ms) / 1000
 
@@ -81,6 +83,9 @@ class LateOutcomes:
             end, error = json.loads(value)
             return Outcome(End[end], error=error)
         return None
+
+    def has_worker_returned(self, lease: Lease) -> bool:
+        return self._read(lease, STILL_RUNS) is not None or self.reported(lease) is not None
 
     def postponement(self, lease: Lease) -> Outcome | None:
         """Returns `None` if the job has waited long enough."""
