@@ -10,7 +10,7 @@ use raftdeck_scenario::messages::Traffic;
 use raftdeck_shared::wire::GroupStatus;
 use rand::{RngExt as _, seq::IteratorRandom as _};
 
-use super::{Run, way_back::LIGHT_JOB_BYTES};
+use super::Run;
 use crate::{cluster::Cluster, violation::Violation};
 
 const DETECTION_MS: u64 = 10_000;
@@ -54,7 +54,7 @@ impl Run<'_> {
             }
             self.start(node)?;
         }
-        self.until_all_are_back(LIGHT_JOB_BYTES)?;
+        self.until_all_have_entry_after(commit)?;
         self.load_for(2 * CHECK_INTERVAL_MS)?;
         let is_calm = |status: &GroupStatus| status.commit_stalled_ms == 0 && status.stalled_nodes.is_empty();
         match self.nodes.groups.iter().find(|group| !statuses(group).iter().all(is_calm)) {

@@ -21,7 +21,7 @@ const RETURN_MS_MAX: u64 = 90_000;
 
 /// The load on the way back: one job in so long, of this size unless the setback says otherwise.
 const LOAD_EVERY_MS: u64 = 200;
-pub(super) const LIGHT_JOB_BYTES: usize = 100;
+const LIGHT_JOB_BYTES: usize = 100;
 
 /// What a replica needs beside its state database: the log, and two write-ahead logs. That of the log takes 2 MiB.
 const LOG_BYTES: usize = 6 << 20;
@@ -203,8 +203,15 @@ impl Run<'_> {
         self.load_until(LIGHT_JOB_BYTES, |groups, _| Ok(groups[0].now_us() / 1000 >= until_ms))
     }
 
-    pub(super) fn until_all_are_back(&mut self, job_bytes: usize) -> Result<(), Violation> {
+    fn until_all_are_back(&mut self, job_bytes: usize) -> Result<(), Violation> {
         self.load_until(job_bytes, |groups, commits| Ok(are_all_back(groups, commits)))
+    }
+
+    /// While nothing commits, a node that gets no entries looks as current as the others. `index` belongs to the last group.
+    pub(super) fn until_all_have_entry_after(&mut self, index: Index) -> Result<(), Violation> {
+        self.load_until(LIGHT_JOB_BYTES, |groups, commits| {
+            Ok(commits.last() > Some(&index) && are_all_back(groups, commits))
+        })
     }
 
     /// `is_done` also gets what each group had committed a moment ago.
