@@ -18,7 +18,7 @@ use crate::launch::{
 };
 
 /// Started nodes answer, and a leader is elected, within this time after they have read their data.
-const READY_WITHIN: Duration = Duration::from_secs(15);
+const READY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A node reads its data at least so fast.
 const READ_BYTES_PER_SECOND_MIN: u64 = 5_000_000;
@@ -128,7 +128,7 @@ pub async fn caught_up(folder: &Folder, name: &str) -> Result<(), String> {
 
 fn timeout(folder: &Folder) -> Duration {
     // At classroom speed, one election takes seconds.
-    let election = READY_WITHIN.max(5 * Duration::from_millis(folder.file.timing.election_max_ms));
+    let election = READY_TIMEOUT.max(5 * Duration::from_millis(folder.file.timing.election_max_ms));
     let directories = folder.file.nodes.iter().filter_map(|node| folder.home(node).read_dir().ok());
     let databases = directories.flatten().flatten().filter(|file| file.file_name().to_string_lossy().contains(".db"));
     let bytes: u64 = databases.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
