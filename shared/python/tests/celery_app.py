@@ -148,6 +148,11 @@ def exits():
     raise SystemExit(3)
 
 
+@app.task(after_return=lambda *_: os._exit(1))
+def dies_after_success():
+    pass
+
+
 class Answering(Task):
     """Answers its messages without the pool, as extensions do that collect tasks."""
 

@@ -121,6 +121,8 @@ class Backend(KeyValueStoreBackend):
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any
     ) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        if state == states.SUCCESS and (receipt := messages.receipt(request)):
+            meta[messages.STORED_BY] = receipt["job"]
         key = self._key_for_sender(self.get_key_for_task(task_id), request)
         try:
             self._store_meta(key, task_id, meta, FINAL if state == states.SUCCESS else OPEN)

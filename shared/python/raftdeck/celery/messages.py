@@ -36,6 +36,9 @@ RECEIVED = "raftdeck"
 BEGUN_BY_0_3 = "0.3"  # in both: a sender of that release has begun the workflow, and may wait for its results
 MAY_HAVE_RUN = "may_have_run"  # in the second
 
+# A field of a stored success, because several jobs may have one task id.
+STORED_BY = "raftdeck_job"
+
 # An attempt fails only if its worker ends, so the next one need not wait long.
 RETRY_DELAY_MS = 100
 
