@@ -61,7 +61,11 @@ def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_it
         purged, revoked, terminated, cancelled = (job for job in results if job != deleted)
         client.pause("celery")
         site.task("add", 1, 1).delay()
+        for job in (revoked, terminated, cancelled):
+            client.suspend(job)  # The purge leaves these.
         purge_count = site.app.control.purge()
+        for job in (revoked, terminated, cancelled):
+            client.unsuspend(job)
         results[revoked].revoke()
         os.killpg(worker.pid, signal.SIGCONT)
         until(lambda: results[revoked].id in str(site.app.control.inspect(["w0@test"]).revoked()))
@@ -71,7 +75,7 @@ def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_it
         client.cancel(cancelled)  # When its task has stopped, the worker has looked at the earlier jobs, too.
         until(lambda: not site.is_first_run_alive(cancelled))
         assert [site.is_first_run_alive(job) for job in (deleted, purged, revoked)] == [True] * 3
-        assert (purge_count, is_postponed) == (1, not is_late)
+        assert (purge_count, is_postponed) == (2 if is_late else 1, not is_late)
         if not is_late:
             site.retry_postponed(purged)
             until(lambda: client.get(purged).state == wire.JOB_STATE_SCHEDULED or site.processes_of(purged)[1:])
@@ -155,3 +159,19 @@ def test_a_process_that_dies_after_its_success_completes_its_job(raftdeck_node):
         site.task("dies_after_success").delay()
         (job,) = site.client.jobs()
         assert site.client.wait(job.id, TIMEOUT).state == wire.JOB_STATE_COMPLETED
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_purge_cancels_what_a_dead_worker_has_left_to_run(raftdeck_node, is_late):
+    with Site(raftdeck_node, is_late) as site:
+        client = site.client
+        worker = site.start("-c", "2")
+        started, retried = (site.running(site.task("hold").delay()) for _ in range(2))
+        site.task("add", 1, 1).delay()
+        until(lambda: client.count("running") == 3)
+        site.kill(worker)
+        until(lambda: client.count("available") == 3)
+        client.cancel(retried)
+        client.retry(retried)
+        assert site.app.control.purge() == (3 if is_late else 2)
+        assert [job.id for job in client.jobs("unfinished")] == ([] if is_late else [started])

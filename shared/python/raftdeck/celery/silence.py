@@ -21,14 +21,16 @@ from .store import DAY, NOTICE, store_of
 # The job is postponed once for each of these numbers, by so many leases.
 WAITS = (1, 2, 4, 8)
 
-# A query for the jobs that cannot be running in a silent worker.
-NOT_SILENT = '!error:"lease expired: worker"'
+# A query for the jobs that may be running in a silent worker.
+SILENT = 'error:"lease expired: worker"'
+NOT_SILENT = f"!{SILENT}"
 
 # Events in the history of a job.
 CLAIMED = "claimed"
 EXPIRED = "lease_expired"
 CANCELLED = "cancelled"
 RETRIED = "retried"
+SUSPENDED = "suspended"
 ENDS = {"completed", "discarded", CANCELLED}
 
 STILL_RUNS = b"runs"
@@ -48,7 +50,7 @@ def earlier_start(client: Client, lease: Lease, late: "LateOutcomes") -> float |
         return None
     try:
         job = client.get(lease.job.id)
-        since_expiry = set(takewhile(lambda what: what != EXPIRED, (event.what for event in reversed(job.history))))
+        since_expiry = _since_expiry(job)
         if RETRIED in since_expiry and (since_expiry & ENDS or not late.has_worker_returned(lease)):
             return None  # An operator wants it to run again.
     except Error:
@@ -57,11 +59,28 @@ def earlier_start(client: Client, lease: Lease, late: "LateOutcomes") -> float |
     return max(claims, default=job.submitted_at_ms) / 1000
 
 
+def purge(client: Client, job_id: int) -> bool:
+    """Cancels a job whose lease has expired, unless it only waits for the outcome of its task."""
+    with suppress(Refused):  # It does not wait any more.
+        job = client.get(job_id)
+        has_started = any(
+            step.name == STARTED_STEP and step.value == b"%d" % job.attempt for step in job.progress.steps
+        )
+        if not has_started or RETRIED in _since_expiry(job):
+            client.suspend(job_id)  # No one can claim it now, and a worker that returns can tell this from a cancel.
+            client.cancel(job_id)
+            return True
+    return False
+
+
 def is_cancelled_since_claim(job: wire.Job, lease: Lease) -> bool:
-    """Also if the job has been retried since."""
+    """Also if the job has been retried since. A plain revoke and a purge do not count."""
     claimed_at_ms = lease.job.deadline_ms - lease.job.lease_ms
     return any(
-        event.what == CANCELLED and event.at_ms >= claimed_at_ms and cause.note != SKIPPED.error
+        event.what == CANCELLED
+        and event.at_ms >= claimed_at_ms
+        and cause.note != SKIPPED.error
+        and (cause.what != SUSPENDED or event.note == "terminated")
         for cause, event in pairwise(job.history)
     )
 
@@ -105,6 +124,10 @@ class LateOutcomes:
 
     def _key(self, lease: Lease, attempt: int | None) -> bytes:
         return self._store.key(f"outcomes/{lease.job.id}-{attempt}/")
+
+
+def _since_expiry(job: wire.Job) -> set[str]:
+    return set(takewhile(lambda what: what != EXPIRED, (event.what for event in reversed(job.history))))
 
 
 def _step(leases: int) -> str:

@@ -34,7 +34,7 @@ from .delivery import Delivery
 from .messages import Message, queue_name
 from .publisher import OF_CLIENT, ProducerBatch, Publisher, batched
 from .settings import Settings, client_of, reportable, warn_of_ignored
-from .silence import NOT_SILENT
+from .silence import NOT_SILENT, SILENT, purge
 from .store import store_of
 
 WAITING = ("available", "scheduled", "retryable")
@@ -87,8 +87,10 @@ class Channel(virtual.Channel):
 
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Cancels the tasks that wait."""
-        query = f'state:{",".join(WAITING)} queue:"{self._name(queue)}" {NOT_SILENT}'
-        cancelled = self._transport.cluster.cancel_all(query).done
+        query = f'state:{",".join(WAITING)} queue:"{self._name(queue)}"'
+        client = self._transport.cluster
+        cancelled = client.cancel_all(f"{query} {NOT_SILENT}").done
+        cancelled += sum(purge(client, job.id) for job in client.jobs(query=f"{query} {SILENT}", limit=None))
         return cancelled + self._transport.publisher.delete_parked(self._name(queue))
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
