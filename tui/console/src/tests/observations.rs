@@ -106,7 +106,11 @@ fn a_leader_that_only_the_console_cannot_reach_still_leads() {
         console.status(status(id));
     }
     assert_eq!(console.model.live.overview().leader, Some(Slot(1)));
-    assert!(!console.draw(120, 40).contains("NO LEADER"));
+    let screen = console.draw(120, 40);
+    assert!(
+        screen.contains("UNREACHABLE") && !screen.contains("NO LEADER") && !screen.contains("quorum OK"),
+        "{screen}"
+    );
 }
 
 #[test]
@@ -245,4 +249,17 @@ fn only_ages_differ_between_statuses_of_an_idle_node() {
         change(&mut raw);
         assert!(!from_wire(raw).has_only_aged(&before));
     }
+}
+
+#[test]
+fn a_leader_is_stale_as_soon_as_its_cuts_are_observed() {
+    let mut console = TestConsole::healthy();
+    for (id, peer) in (1..).zip([1, 3, 4]) {
+        let cut = wire::fault_spec::Fault::OneWayCut(wire::OneWayCutFault { peer });
+        let fault = wire::Fault { id, spec: Some(wire::FaultSpec { fault: Some(cut) }), ..Default::default() };
+        console.observe(seen(id, 2, UNIX_MS + id, 7, What::FaultStarted(Box::new(fault))));
+    }
+    let overview = console.model.live.overview();
+    assert_eq!(overview.leader, None);
+    assert!(overview.stale.contains(&Slot(1)) && !overview.network.can_lead(NodeId(2)));
 }

@@ -147,6 +147,8 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     let no_spare = if have < of { Tone::Warn } else { Tone::Plain };
     let quorum = match overview.network.has_quorum() {
         true if overview.is_stalled => part(1, Tone::Bad, "NO COMMITS".into()),
+        // The other nodes only redirect to it, so clients may fail as this console does.
+        true if leader.is_some_and(|node| !node.live()) => part(1, Tone::Bad, "UNREACHABLE".into()),
         true if !overview.network.has_spare_vote() && brief => part(2, no_spare, format!("{have}/{of} no spare")),
         true if !overview.network.has_spare_vote() => part(2, no_spare, "quorum, no vote to spare".into()),
         true if brief => part(2, Tone::Good, format!("{have}/{of} quorum OK")),

@@ -163,6 +163,8 @@ fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         ("quorum LOST", Tone::Bad)
     } else if overview.is_stalled || overview.groups.iter().any(|group| group.stalled_ms.is_some()) {
         ("NO COMMITS", Tone::Bad)
+    } else if overview.leader.and_then(|slot| model.shown().node(slot)).is_some_and(|node| !node.live()) {
+        ("UNREACHABLE", Tone::Bad)
     } else {
         ("quorum OK", good)
     };

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_shared::{
-    faults::WHOLE_PPM,
+    faults::{self, WHOLE_PPM},
     ids::NodeId,
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
@@ -110,6 +110,19 @@ pub fn is_frozen(status: &NodeStatus) -> bool {
     faults.into_iter().any(|fault| matches!(fault, Fault::Pause(_)))
 }
 
+/// The peers that a node cannot send to. Its faults count too: the console learns of a cut before the next status has the state of
+/// the link, and a link that loses everything stays connected.
+pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
+    let faults = status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref());
+    let injected = faults.filter_map(|fault| match fault {
+        Fault::Cut(_) | Fault::OneWayCut(_) => faults::peer(fault),
+        Fault::Link(link) if link.loss_ppm >= WHOLE_PPM => Some(link.peer),
+        _ => None,
+    });
+    let reported = status.peers.iter().filter(|peer| matches!(peer.link(), LinkState::Down | LinkState::Cut));
+    reported.map(|peer| peer.node).chain(injected).map(NodeId)
+}
+
 /// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
 pub fn hears(status: &NodeStatus, node: u64) -> bool {
     let peer = status.peers.iter().find(|peer| peer.node == node && peer.link() == LinkState::Up);
@@ -155,21 +168,9 @@ impl Network {
             let node = NodeId(status.node);
             network.up.insert(node);
             frozen.extend(is_frozen(status).then_some(node));
-            for fault in status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref()) {
-                // Its connection stays open.
-                if let Fault::Link(link) = fault
-                    && link.loss_ppm >= WHOLE_PPM
-                {
-                    network.cut(node, NodeId(link.peer));
-                }
-            }
-            for peer in &status.peers {
-                match peer.link() {
-                    LinkState::Up => drop(network.up.insert(NodeId(peer.node))),
-                    LinkState::Down | LinkState::Cut => network.cut(node, NodeId(peer.node)),
-                    LinkState::Unspecified => {}
-                }
-            }
+            broken_links(status).for_each(|peer| network.cut(node, peer));
+            let connected = status.peers.iter().filter(|peer| peer.link() == LinkState::Up);
+            network.up.extend(connected.map(|peer| NodeId(peer.node)));
         }
         network.up.retain(|node| !frozen.contains(node));
         network

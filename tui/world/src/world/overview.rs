@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::{
     groups::{Group, stalled_ms},
-    quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling},
+    quorum::{Network, Nodes, Voters, broken_links, hears, is_frozen, is_refilling},
 };
 use raftdeck_shared::{
     ids::{NodeId, Term},
@@ -109,13 +109,11 @@ fn claims(nodes: &[Node]) -> impl Iterator<Item = (Slot, bool)> {
 /// Whether a live node has a direct link to a voter and both can vote, as [`Network`] has it.
 fn reaches(nodes: &[Node], node: NodeId, voter: NodeId) -> bool {
     let live = || nodes.iter().filter_map(Node::live_status);
-    let reports = |status: &Status, to: NodeId, links: &[LinkState]| {
-        status.peers.iter().any(|peer| peer.node == to.0 && links.contains(&peer.link()))
-    };
-    let is_up = live().any(|status| status.id() == voter || reports(status, voter, &[LinkState::Up]));
-    let breaks = |at: NodeId, to: NodeId| {
-        live().any(|status| status.id() == at && reports(status, to, &[LinkState::Down, LinkState::Cut]))
-    };
+    let is_connected =
+        |status: &Status| status.peers.iter().any(|peer| peer.node == voter.0 && peer.link() == LinkState::Up);
+    let is_up = live().any(|status| status.id() == voter || is_connected(status));
+    let breaks =
+        |at: NodeId, to: NodeId| live().any(|status| status.id() == at && broken_links(status).any(|peer| peer == to));
     let is_frozen = live().any(|status| status.id() == voter && is_frozen(status));
     let commit = live().map(|status| status.commit).max().unwrap_or_default();
     let has_no_vote =
