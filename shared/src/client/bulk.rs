@@ -156,7 +156,9 @@ impl Client {
         let attempt = |route: Route, _| {
             begin(BulkActionsClient::new(route.channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX))
         };
-        let begun = self.requester.attempt(Deadline::after(timeout), timeout, Repeat::Forbidden, attempt).await;
+        let deadline = Deadline::after(timeout);
+        self.skip_silent_nodes(deadline).await?;
+        let begun = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await;
         let mut replies = match begun.map_err(ClientError::from) {
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Err(older_node()),
             begun => begun?.into_inner(),

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -17,7 +17,12 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
 };
 
-use super::{Channel, ClientError, Credentials, attempts::is_undecided, describe, never_sent};
+use super::{
+    Channel, ClientError, Credentials,
+    attempts::{ATTEMPT_MAX, is_undecided},
+    connection::probe,
+    describe, never_sent,
+};
 use crate::{
     etcd::etcdserverpb::{
         self as pb, auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
@@ -91,6 +96,8 @@ pub struct Keys {
     nodes: Arc<[Channel]>,
     /// The node that answered last.
     at: Arc<AtomicUsize>,
+    /// No node has answered yet, and a connection does not show that one will. See [`probe`].
+    needs_probe: Arc<AtomicBool>,
     headers: Headers,
     /// `NAME:PASSWORD`.
     user: Option<Arc<str>>,
@@ -155,7 +162,15 @@ impl Keys {
             return Err(ClientError::NotDone("expected the address of at least one node".into()));
         }
         let user = std::env::var("ETCDCTL_USER").ok().map(Arc::from);
-        Ok(Keys { nodes, at: Arc::default(), headers: Headers::default(), user, retry_for: Duration::from_secs(10) })
+        let needs_probe = Arc::new(AtomicBool::new(matches!(credentials, Credentials::None) && nodes.len() > 1));
+        Ok(Keys {
+            nodes,
+            at: Arc::default(),
+            needs_probe,
+            headers: Headers::default(),
+            user,
+            retry_for: Duration::from_secs(10),
+        })
     }
 
     /// Logs in as this user of etcd's Auth service, if that is enabled.
@@ -345,6 +360,9 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        if self.needs_probe.load(Ordering::Relaxed) {
+            Box::pin(self.skip_silent_nodes()).await;
+        }
         let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
         loop {
             let at = self.at.load(Ordering::Relaxed) % self.nodes.len();
@@ -380,6 +398,18 @@ impl Keys {
                 sleep(PAUSE).await;
             }
         }
+    }
+
+    /// Lets the first request go to a node that answers, if there is one.
+    async fn skip_silent_nodes(&self) {
+        let first = self.at.load(Ordering::Relaxed);
+        for at in first..first + self.nodes.len() {
+            if let Ok(Ok(())) = timeout(ATTEMPT_MAX, probe(self.nodes[at % self.nodes.len()].clone())).await {
+                self.at.store(at, Ordering::Relaxed);
+                break;
+            }
+        }
+        self.needs_probe.store(false, Ordering::Relaxed);
     }
 
     fn user(&self) -> Option<(&str, &str)> {

@@ -120,6 +120,10 @@ impl Routes {
         self.lock().credentials.channel(address)
     }
 
+    pub(super) fn has_tls(&self) -> bool {
+        !matches!(self.lock().credentials, Credentials::None)
+    }
+
     pub(super) fn addresses(&self) -> Vec<String> {
         self.lock().addresses.clone()
     }
