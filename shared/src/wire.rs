@@ -41,7 +41,7 @@ impl ReloadReply {
             ("handlers changed", &self.changed),
             ("handlers removed", &self.removed),
             ("a restart is needed for", &self.needs_restart),
-            ("in effect once the files of a majority of the voters agree", &self.needs_majority),
+            ("in effect once the files of a majority of the nodes agree", &self.needs_majority),
             ("without effect until `config apply`", &self.needs_apply),
         ];
         let mut text = "reloaded".to_owned();

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use raftdeck_shared::client::{Client, ClientError, Credentials, Keys};
 use raftdeck_test_support::{
     cluster::Cluster,
     wait::{wait_for, wanted},
@@ -169,4 +170,33 @@ async fn a_file_that_differs_does_not_take_effect_through_a_recovery() {
         let settings = cluster.run("config show");
         assert!(settings.contains("keep_finished = 777"), "{settings}");
     }
+}
+
+#[tokio::test]
+async fn a_file_that_differs_does_not_take_effect_through_a_removal() {
+    let cluster = Cluster::start(2, "[jobs]\nkeep_finished = 777\n");
+    cluster.run("submit echo a --wait");
+    let path = cluster.path("cluster.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("keep_finished = 777", "keep_finished = 5")).unwrap();
+    cluster.run("reload n1");
+    let reported = async || {
+        let config = cluster.client(None).config(WITHIN).await?;
+        let mut files = config.members.into_iter().filter_map(|member| member.file);
+        wanted(files.any(|file| file.settings.contains("keep_finished = 5\n")), |differs| *differs)
+    };
+    wait_for("the leader to know the new file", WITHIN, reported).await;
+    let refused = cluster.call(&["remove", "n2"]);
+    assert!(refused.code == 1 && refused.err.contains("keep_finished from 777 to 5"), "{refused:?}");
+    cluster.run("remove n1");
+}
+
+#[tokio::test]
+async fn changes_pass_by_a_first_node_that_accepts_connections_but_does_not_answer() {
+    let cluster = Cluster::start(1, "");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let nodes = [silent.local_addr().unwrap().to_string(), cluster.file.nodes[0].api.to_string()];
+    let keys = Keys::new(&Credentials::None, nodes.clone()).unwrap();
+    keys.put("colour", "blue").await.unwrap();
+    let removal = Client::new(nodes).unwrap().remove_member(1, WITHIN).await;
+    assert!(matches!(removal, Err(ClientError::Refused { .. })), "{removal:?}");
 }
