@@ -50,7 +50,7 @@ def test_a_worker_claims_while_its_ack_has_no_answer_and_learns_of_a_refusal(clu
 
     class Slow(Client):
         def _send(self, address, request, deadline, patience):
-            if isinstance(request, wire.AckRequest) and not second_runs.is_set():
+            if isinstance(request, wire.AckRequest):
                 second_runs.wait(2 * TIMEOUT)
                 request.acks[0].lease.token += 1
             return super()._send(address, request, deadline, patience)
