@@ -142,10 +142,6 @@ impl Collector for AsEtcd {
             failures,
         )?;
         let trips = self.peers.iter().map(|(id, _, trips)| (vec![("To", &**id)], trips));
-        out.histograms(
-            "etcd_network_peer_round_trip_time_seconds",
-            "How long followers take to answer a heartbeat",
-            trips,
-        )
+        out.histograms("etcd_network_peer_round_trip_time_seconds", "Round trip of a heartbeat to a follower", trips)
     }
 }

@@ -220,7 +220,7 @@ impl Scrape {
         let up = self.peers.iter().map(|(name, is_up, _)| (vec![("to", &**name)], flag(*is_up)));
         out.gauges("raftdeck_network_peer_up", "Whether the connection to another node is open", up)?;
         let trips = self.peers.iter().map(|(name, _, trips)| (vec![("to", &**name)], trips));
-        let help = "How long followers take to answer a heartbeat, measured by the leader once a second";
+        let help = "Round trip of a heartbeat to a follower, measured by the leader once a second";
         out.histograms("raftdeck_network_peer_round_trip_time_seconds", help, trips)
     }
 
