@@ -189,6 +189,30 @@ class WorkerTest(unittest.TestCase):
         self.assertRegex(self.wait(self.submit("aa", max_attempts=1)).error, "result.*65536")
         self.assertRegex(self.wait(self.submit("ab", max_attempts=1)).error, "steps.*65536")
 
+    def test_a_step_that_cannot_be_stored_discards_the_job_unless_the_handler_catches_that(self) -> None:
+        steps: dict[bytes, dict[str, Any]] = {
+            b"name": {"ann@example.com": b""},
+            b"size": {"a": bytes(70_000)},
+            b"sum": {"a": bytes(40_000), "b": bytes(40_000)},
+            b"type": {"a": object()},
+        }
+
+        def handler(job: Job) -> None:
+            with suppress(Refused):
+                job.step("no name", bytes)
+            for name, value in steps.get(job.payload, {}).items():
+                job.step(name, lambda value=value: value)
+            if job.attempt == 1:
+                job.step("own", lambda: self.client.submit("no name").id)
+
+        self.start(handler)
+        for case in steps:
+            job = self.wait(self.submit(case.decode(), retry_delay_ms=1, max_attempts=2))
+            self.assertEqual((job.state, job.attempt), (wire.JOB_STATE_DISCARDED, 1))
+            self.assertRegex(job.error, "^the step '.*' cannot be stored: ")
+        job = self.wait(self.submit(retry_delay_ms=1))
+        self.assertEqual((job.state, job.attempt), (wire.JOB_STATE_COMPLETED, 2))
+
     def test_a_label_limits_the_jobs_that_need_it(self) -> None:
         self.start(self.hold, labels={"gpu": 1})
         other, first, second, plain = [self.submit(needs=needs) for needs in (["tpu"], ["gpu"], ["gpu"], [])]

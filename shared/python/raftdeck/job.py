@@ -79,6 +79,7 @@ class Job:
         self._client = client
         self._lease = wire.LeaseRef(job=claimed.id, token=claimed.token)
         self._steps = {step.name: step.value for step in claimed.steps}
+        self._unstorable: list[tuple[str, Exception]] = []  # steps, each with the error that the handler got
         self._steps_running = 0
         self._steps_changed = threading.Condition()
         self._interrupted = threading.Event()
@@ -108,11 +109,9 @@ class Job:
         if name not in self._steps:
             self._count_steps(1)
             try:
-                step = wire.Step(name=name, value=to_bytes(function()))
-                self._report(wire.Progress(steps=[step]))
+                self._steps[name] = self._record(name, function())
             finally:
                 self._count_steps(-1)
-            self._steps[name] = step.value
         return self._steps[name]
 
     def progress(self, done: int, total: int) -> None:
@@ -123,6 +122,16 @@ class Job:
     def log(self, line: str) -> None:
         """Adds a line to the log of the job, which keeps the last 20. Does not wait for the cluster."""
         self._lines.append(cut(line, LOG_LINE_BYTES_MAX))
+
+    def _record(self, name: str, value: Value) -> bytes:
+        try:
+            step = wire.Step(name=name, value=to_bytes(value))
+            self._report(wire.Progress(steps=[step]))
+        except (Refused, TypeError, ValueError) as error:
+            if not isinstance(error, Refused) or error.code in (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE):
+                self._unstorable.append((name, error))
+            raise
+        return step.value
 
     def _count_steps(self, change: int) -> None:
         with self._steps_changed:
@@ -191,6 +200,9 @@ class Job:
             return Outcome(End.DISCARD, error=str(discard))
         except BaseException as error:
             logger.exception("attempt %d at job %d failed", self.attempt, self.id)
+            for name, cause in self._unstorable:
+                if cause is error:  # Each further attempt would repeat the work of the step, and fail alike.
+                    return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
             return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()))
         finally:
             self._flush()

@@ -49,7 +49,7 @@ class Worker:
 
     `name` must be unique in the cluster. `labels` has the capacity of each label; 0 is no limit. A job is retried if
     its worker is silent for `lease` seconds. When the worker stops, running jobs have `grace` seconds to finish.
-    With `round_robin`, its queues take turns; otherwise the oldest job of all comes first. With `isolate`, a job whose
+    With `round_robin`, its queues take turns; otherwise the most urgent job comes first. With `isolate`, a job whose
     lease has expired is isolated like one whose worker was seen to crash.
     """
 
