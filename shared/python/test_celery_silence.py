@@ -5,6 +5,7 @@ import signal
 
 import pytest
 from celery import chord
+from celery.app.task import Context
 from celery_workers import Application
 from local_cluster import TIMEOUT, until
 from raftdeck import wire
@@ -35,17 +36,19 @@ class Site(Application):
         return not self.client.get(job).finished_at_ms
 
     def retry_postponed(self, job):
-        """A retry has no effect in the moment in which a worker holds the job."""
         assert self.is_postponed(job)
+        self.retry(job)
+
+    def retry(self, job):
+        """A retry has no effect in the moment in which a worker holds the job."""
         until(lambda: self.client.retry(job) and any(event.what == "retried" for event in self.client.get(job).history))
 
-    def discard_and_delete_one(self):
+    def discard_one(self):
         claim = wire.ClaimRequest(worker="other", queues=["celery"], handlers=["*"], max_jobs=1, lease_ms=60_000)
-        (job,) = self.client.call(claim).jobs
+        (job,) = until(lambda: self.client.call(claim).jobs)
         request = wire.FailRequest()
         request.failures.add(lease=wire.LeaseRef(job=job.id, token=job.token), error="unknown", non_retryable=True)
         self.client.call(request)
-        assert not self.client.delete(job.id)
         return job.id
 
 
@@ -57,7 +60,8 @@ def test_a_task_without_a_lease_survives_a_purge_a_revoke_and_the_deletion_of_it
         results = {site.running(result): result for result in (site.task("hold").delay() for _ in range(5))}
         os.killpg(worker.pid, signal.SIGSTOP)
         until(lambda: client.count("available") == 5)
-        deleted = site.discard_and_delete_one()
+        deleted = site.discard_one()
+        assert not client.delete(deleted)
         purged, revoked, terminated, cancelled = (job for job in results if job != deleted)
         client.pause("celery")
         site.task("add", 1, 1).delay()
@@ -112,6 +116,35 @@ def test_a_retry_runs_the_task_of_a_dead_worker_and_an_older_result_does_not_cou
         store.put(store.key(f"outcomes/{reported}-1/"), NOTICE + b'["DISCARD", "late"]', DAY)
         client.retry_all("state:scheduled")
         assert (client.wait(reported, TIMEOUT).error, len(site.processes_of(reported))) == ("late", 1)
+
+
+@pytest.mark.parametrize("is_given_up", [False, True])
+def test_a_retry_completes_a_job_whose_silent_worker_has_stored_its_success(raftdeck_node, is_given_up):
+    with Site(raftdeck_node) as site:
+        client = site.client
+        worker = site.start("-c", "2")
+        own, other = (site.running(site.task("hold", task_id=name).delay()) for name in ("own", "other"))
+        site.kill(worker)
+        site.release()
+        worker = site.start("-c", "2")
+        until(lambda: all(client.get(job).progress.log for job in (own, other)))  # They are postponed.
+        client.pause("celery")
+        until(lambda: not client.count("running"))
+        if is_given_up:
+            site.kill(worker)
+            client.resume("celery")
+            for _ in range(client.count("unfinished")):
+                site.discard_one()
+            site.start("-c", "2")
+        for name in ("own", "other"):
+            site.app.backend.mark_as_done(name, None, Context(properties={"raftdeck": {"job": own}}))
+        client.retry(own)
+        client.resume("celery")
+        assert (client.wait(own, TIMEOUT).state, len(site.processes_of(own))) == (wire.JOB_STATE_COMPLETED, 1)
+
+        assert client.retry(own, force=True).refused
+        site.retry(other)
+        until(lambda: site.processes_of(other)[1:])
 
 
 def test_an_older_result_does_not_hide_the_loss_of_a_process(raftdeck_node):

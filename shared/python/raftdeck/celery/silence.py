@@ -4,17 +4,22 @@ The task may still run, so its job waits. If the first worker returns, it has no
 in a key. The worker that gets the job next settles it with that outcome.
 """
 
+# mypy: disable-error-code="import-untyped"
+
 import json
 import math
 from contextlib import suppress
 from itertools import pairwise, takewhile
 
+from celery import current_app
+
 from .. import jobs_pb2 as wire
 from ..caller import TIMEOUT
 from ..client import Client
 from ..errors import Error, Refused
-from ..leases import STARTED_STEP, End, Lease, Note, Outcome
+from ..leases import DONE, STARTED_STEP, End, Lease, Note, Outcome
 from .delivery import SKIPPED
+from .messages import STORED_BY
 from .settings import Settings
 from .store import DAY, NOTICE, store_of
 
@@ -57,6 +62,23 @@ def earlier_start(client: Client, lease: Lease, late: "LateOutcomes") -> float |
         return math.inf
     claims = [event.at_ms for event in job.history if event.what == CLAIMED and event.attempt == started_in]
     return max(claims, default=job.submitted_at_ms) / 1000
+
+
+def is_retry_needless(client: Client, lease: Lease, late: "LateOutcomes", task_id: str) -> bool:
+    """Whether the job was retried for want of an outcome, although its task has succeeded. In doubt, it runs again."""
+    started_in = lease.noted_in(STARTED_STEP)
+    if started_in is None or (lease.noted_in(_step(WAITS[0])) or 0) <= started_in:
+        return False
+    with suppress(Exception):  # The cluster or the backend is away.
+        events = {event.what for event in client.get(lease.job.id).history}
+        if RETRIED not in events or CANCELLED in events:
+            return False
+        if outcome := late.reported(lease):
+            return outcome == DONE
+        backend = current_app.backend
+        if backend.as_uri().startswith("raftdeck:"):  # No other names the job.
+            return bool(backend.get_task_meta(task_id, cache=False).get(STORED_BY) == lease.job.id)
+    return False
 
 
 def purge(client: Client, job_id: int) -> bool:
