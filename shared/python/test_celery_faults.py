@@ -206,6 +206,32 @@ def test_a_second_run_does_not_repeat_a_task_that_has_finished(node, application
     assert node.client.count(query=f"unique:{sent}/*") == 1
 
 
+def test_a_second_run_sends_other_arguments_under_the_same_task_id(node, application):
+    own = application()
+    own.start()
+    for sender, sent in [("sender", "account"), ("same", "same")]:
+        own.task("sends_another_each_run", sent, task_id=sender).delay()
+        (job,) = node.client.jobs(handler="celery_app.sends_another_each_run", query=f"unique:{sender}/*")
+        node.client.wait(job.id, TIMEOUT)
+        assert len(node.client.jobs(handler="celery_app.text", query=f"unique:{sent}/*")) == 2
+
+
+def test_a_second_run_does_not_repeat_its_retry(node, application):
+    own = application()
+    first = (own.task("retries_and_requeues") | own.task("text", 1, immutable=True)).delay().parent
+    job = job_of(node.client, first)
+    own.start()
+    assert node.client.wait(job.id, TIMEOUT).attempt > 1
+    assert node.client.count(query=f"unique:{first.id}/*") == 2
+
+
+def test_a_second_run_does_not_repeat_what_an_eager_call_has_sent(node, application):
+    own = application()
+    own.start()
+    own.task("sends_in_eager_call").delay().get(TIMEOUT)
+    assert node.client.count(query="unique:of-eager-call/*") == 1
+
+
 def test_a_prefixed_worker_obeys_release_0_3_and_no_other_application(raftdeck_node, cleanup, monkeypatch):
     own = cleanup.enter_context(Application(raftdeck_node.url, broker_transport_options={"global_keyprefix": "shop:"}))
     own.start()

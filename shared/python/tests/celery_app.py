@@ -143,6 +143,31 @@ def sends_and_requeues(self, waits=False):
     return sent.id
 
 
+@app.task(bind=True)
+def sends_another_each_run(self, task_id):
+    is_second = self.request.delivery_info["redelivered"]
+    text.apply_async((int(is_second),), task_id=task_id, argsrepr="hidden")
+    if not is_second:
+        raise Reject("again", requeue=True)
+
+
+@app.task(bind=True)
+def sends_in_eager_call(self):
+    if self.request.is_eager:
+        add.apply_async((1, 1), task_id="of-eager-call")
+        return
+    self.apply(throw=True)
+    if not self.request.delivery_info["redelivered"]:
+        raise Reject("again", requeue=True)
+
+
+@app.task(bind=True)
+def retries_and_requeues(self):
+    if not self.request.retries:
+        retry = self.retry(countdown=3600, throw=False)
+        raise retry if self.request.delivery_info["redelivered"] else Reject("again", requeue=True)
+
+
 @app.task
 def exits():
     raise SystemExit(3)

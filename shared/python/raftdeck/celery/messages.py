@@ -91,13 +91,13 @@ def receipt(request: Any) -> dict[str, int]:
     return dict((getattr(request, "properties", None) or {}).get(RECEIVED, {}))
 
 
-def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[str, Any], str]) -> wire.NewJob:
+def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[str, Message], str]) -> wire.NewJob:
     headers, properties = message["headers"], message["properties"]
     task_id = str(headers.get("id") or properties.get("correlation_id") or "")
     max_attempts = min(settings.max_attempts, ATTEMPTS_MAX - SPARE_ATTEMPTS)
     # When kombu repeats a message, it passes the same properties.
     if SENT not in properties:
-        properties[SENT] = {"nonce": nonce(task_id, headers), "max_attempts": max_attempts}
+        properties[SENT] = {"nonce": nonce(task_id, message), "max_attempts": max_attempts}
         if BEGUN_BY_0_3 in receipt(context.running_request()):
             properties[SENT][BEGUN_BY_0_3] = True
     is_of_task = context.role() == context.Role.TASK

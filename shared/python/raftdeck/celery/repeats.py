@@ -27,26 +27,30 @@ MISSES_MAX = 20
 
 
 class Sender:
-    """A run of a task, or the end of a chord. A second run derives the same nonces as the first, as in release 0.4.0.
+    """A run of a task, or the end of a chord. A second run derives the same nonce for the same message.
 
-    `workflow` has the task ids that are known to be the same in each run.
+    `workflow` has the ids of the tasks that follow. Each is sent once, whichever result it gets as its argument, and
+    with the nonce of release 0.4.0. `own_id` is that of the task, under which it sends its retry or its replacement.
     """
 
-    def __init__(self, name: str, is_repeat: bool, workflow: Iterable[str] = (), is_task: bool = False) -> None:
+    def __init__(self, name: str, is_repeat: bool, workflow: Iterable[str] = (), own_id: str | None = None) -> None:
         self._name = name
         self._is_repeat = is_repeat
-        self._is_task = is_task
-        self._workflow = set(workflow) if is_repeat else set()
+        self._is_task = own_id is not None
+        self._following = set(workflow)
+        self._workflow = {own_id, *self._following}
         self._sent: Counter[str] = Counter()
         self._misses: Counter[bool] = Counter()  # within the workflow, and outside
 
-    def nonce(self, task_id: str, headers: dict[str, Any]) -> str:
+    def nonce(self, task_id: str, message: messages.Message) -> str:
         """Tells apart the messages with one task id."""
         if not task_id:
             return secrets.token_hex(8)
         self._sent[task_id] += 1
         sender = f"{self._name} {self._sent[task_id]}" if self._is_task else self._name
-        return messages.digest(f"{sender} {task_id} {headers.get('task')} {headers.get('group')}".encode())
+        headers = message["headers"]
+        body = messages.body_of(message) if self._is_task and task_id not in self._following else b""
+        return messages.digest(f"{sender} {task_id} {headers.get('task')} {headers.get('group')}".encode() + body)
 
     def period(self, task_id: str) -> int:
         """Returns the seconds for which the key of a job stays, or 0 if it ends with the job."""
@@ -73,16 +77,16 @@ def on_task_prerun(task: Any, **_: Any) -> None:
     """Later, Celery takes the next task out of the chain of the request."""
     request = task.request
     if receipt := messages.receipt(request):
-        workflow = task_ids([{"task_id": request.id}, request.chain, request.callbacks, request.errbacks])
+        workflow = task_ids([request.chain, request.callbacks, request.errbacks])
         request._raftdeck_sender = Sender(
-            f"job {receipt['job']}", messages.MAY_HAVE_RUN in receipt, workflow, is_task=True
+            f"job {receipt['job']}", messages.MAY_HAVE_RUN in receipt, workflow, own_id=str(request.id)
         )
 
 
 def task_ids(signatures: object) -> Iterator[str]:
     if isinstance(signatures, dict):
-        if "task_id" in signatures:
-            yield str(signatures["task_id"])
+        if isinstance(options := signatures.get("options"), dict) and "task_id" in options:
+            yield str(options["task_id"])
         signatures = list(signatures.values())
     if isinstance(signatures, list | tuple):
         for part in signatures:
