@@ -280,3 +280,28 @@ fn a_node_that_gives_up_its_data_does_not_take_its_files_for_replaced() {
     assert!(matches!(reason, StorageError::Diverged(Index(7))), "{reason}");
     directory.check().unwrap();
 }
+
+#[test]
+fn the_deletion_of_any_open_file_is_noticed() {
+    let wals = ["log.db-wal", "state.db-wal", "g2.state.db-wal"];
+    let wals = if cfg!(target_os = "linux") { &wals[..] } else { &[] };
+    for name in ["log.db", "mark", "state.db", "g2.state.db"].iter().chain(wals) {
+        let home = Home::new();
+        let directory = Directory::open(&home.data()).unwrap();
+        let _opened = open_groups(&directory, 2, &identity(1)).unwrap();
+        directory.know().unwrap();
+        directory.check().unwrap();
+        std::fs::remove_file(home.data().join(name)).unwrap();
+        assert!(directory.check().unwrap_err().to_string().contains(name), "{name}");
+    }
+}
+
+#[test]
+fn closed_databases_do_not_count_as_deleted() {
+    let home = Home::new();
+    let directory = Directory::open(&home.data()).unwrap();
+    let opened = open_groups(&directory, 2, &identity(1)).unwrap();
+    directory.know().unwrap();
+    drop(opened);
+    directory.check().unwrap();
+}

@@ -49,6 +49,21 @@ pub fn program(pid: u32) -> Option<String> {
     read(pid, "comm").map(|name| name.trim().to_owned())
 }
 
+/// The files that a process has open, with the paths that they have or had. Only those whose name is wanted are looked at.
+#[must_use]
+pub fn files_of(pid: u32, is_wanted: impl Fn(&str) -> bool) -> Vec<(PathBuf, fs::Metadata)> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let file_of = |descriptor: fs::DirEntry| {
+        let path = fs::read_link(descriptor.path()).ok()?;
+        let name = path.file_name()?.to_str()?.trim_end_matches(" (deleted)");
+        if !is_wanted(name) {
+            return None;
+        }
+        Some((path.with_file_name(name), fs::metadata(descriptor.path()).ok()?))
+    };
+    descriptors.filter_map(file_of).collect()
+}
+
 /// Each process with its parent.
 pub(super) fn parents() -> Vec<(u32, u32)> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();

@@ -56,6 +56,12 @@ pub fn program(pid: u32) -> Option<String> {
     read(pid, nothing(), |process| process.name().to_string_lossy().into_owned())
 }
 
+/// The files that a process has open. `sysinfo` does not tell them.
+#[must_use]
+pub fn files_of(_: u32, _: impl Fn(&str) -> bool) -> Vec<(PathBuf, std::fs::Metadata)> {
+    Vec::new()
+}
+
 /// Each process with its parent.
 pub(super) fn parents() -> Vec<(u32, u32)> {
     let Some(system) = list(None, nothing()) else { return Vec::new() };

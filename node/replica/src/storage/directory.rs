@@ -14,7 +14,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use raftdeck_shared::groups::GROUPS_MAX;
+use raftdeck_shared::{groups::GROUPS_MAX, system};
 use tokio_rusqlite::rusqlite::{self, Connection, OpenFlags};
 use tracing::warn;
 
@@ -130,6 +130,12 @@ fn name_owner(path: &Path, error: io::Error) -> io::Error {
     }
 }
 
+/// Whether a file is the state database of a group.
+fn is_state(name: &str) -> bool {
+    let of_group = name.strip_prefix('g').and_then(|rest| rest.split_once('.'));
+    name == STATE || of_group.is_some_and(|(group, file)| file == STATE && group.parse::<u64>().is_ok())
+}
+
 fn open_database(path: &Path) -> rusqlite::Result<Connection> {
     // This VFS locks the file for the whole process, whose connections then share the index of the write-ahead log in memory.
     let conn = Connection::open_with_flags_and_vfs(path, OpenFlags::default(), "unix-excl")?;
@@ -147,8 +153,8 @@ pub struct Directory {
     path: PathBuf,
     /// The path of the id file.
     id_file: PathBuf,
-    /// The log, the mark and the state database that this process has open.
-    known: Arc<Mutex<Option<[Inode; 3]>>>,
+    /// The log, the mark and the state databases that this process has open.
+    known: Arc<Mutex<Option<BTreeMap<String, Inode>>>>,
     /// The state databases that were read as files. They stay open, because closing any descriptor of a file releases the locks
     /// that SQLite has on it.
     databases: Arc<Mutex<BTreeMap<String, Arc<fs::File>>>>,
@@ -219,8 +225,12 @@ impl Directory {
     /// # Errors
     /// A file is missing.
     pub fn know(&self) -> io::Result<()> {
-        let mut known = self.known.lock().expect("no holder panics");
-        *known = Some(self.inodes()?);
+        let files = fs::read_dir(&self.path)?.flatten().filter_map(|file| file.file_name().into_string().ok());
+        let mut inodes = BTreeMap::new();
+        for name in files.filter(|name| is_state(name)).chain([LOG, MARK].map(str::to_owned)) {
+            inodes.insert(name.clone(), self.inode(&name)?);
+        }
+        *self.known.lock().expect("no holder panics") = Some(inodes);
         Ok(())
     }
 
@@ -231,17 +241,29 @@ impl Directory {
     /// A file was removed or replaced.
     pub fn check(&self) -> Result<(), StorageError> {
         let known = self.known.lock().expect("no holder panics");
-        match (&*known, self.inodes()) {
-            (Some(known), Ok(now)) if *known == now => Ok(()),
-            (None, _) => Ok(()),
-            (Some(_), Ok(_)) => Err(StorageError::Replaced("this node has others open".into())),
-            (_, Err(error)) => Err(StorageError::Replaced(error.to_string())),
+        for (name, inode) in known.iter().flatten() {
+            match self.inode(name) {
+                Ok(now) if now == *inode => {}
+                Ok(_) => return Err(StorageError::Replaced(format!("this node has another {name} open"))),
+                Err(error) => return Err(StorageError::Replaced(format!("{name}: {error}"))),
+            }
+            if name != MARK && self.has_lost_wal(name) {
+                return Err(StorageError::Replaced(format!("{name}-wal was deleted")));
+            }
         }
+        Ok(())
     }
 
-    fn inodes(&self) -> io::Result<[Inode; 3]> {
-        let inode = |name| fs::metadata(self.path.join(name)).map(|m| (m.dev(), m.ino()));
-        Ok([inode(LOG)?, inode(MARK)?, inode(STATE)?])
+    /// SQLite deletes a write-ahead log too, but closes it first.
+    fn has_lost_wal(&self, database: &str) -> bool {
+        let name = format!("{database}-wal");
+        let wal = self.path.join(&name);
+        let open = || system::files_of(std::process::id(), |open| open == name);
+        !wal.exists() && open().iter().any(|(path, file)| *path == wal && file.nlink() == 0)
+    }
+
+    fn inode(&self, name: &str) -> io::Result<Inode> {
+        fs::metadata(self.path.join(name)).map(|file| (file.dev(), file.ino()))
     }
 
     fn generation_file(&self) -> PathBuf {
@@ -301,14 +323,14 @@ impl Files for Directory {
 
     fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError> {
         // `connect` and `sync` close a descriptor, which would release the lock of the other connection.
-        let file = self.open_for_reading(name);
+        let Ok(file) = self.open_for_reading(name) else { return Ok(()) };
         // The first read opens the write-ahead log.
         let conn = open_database(&self.path.join(name))
             .and_then(|conn| conn.execute_batch("select 1 from sqlite_schema limit 0").map(|()| conn));
-        match (file, conn) {
-            (Ok(file), Ok(conn)) => checkpoint_beside_writes(&conn, || file.sync_data()),
+        match conn {
+            Ok(conn) => checkpoint_beside_writes(&conn, || file.sync_data()),
             // No descriptor is free, or the schema is corrupt. Neither stops the connection that is open.
-            _ => Ok(()),
+            Err(_) => Ok(()),
         }
     }
 
@@ -351,19 +373,23 @@ impl Files for Directory {
         fs::rename(self.path.join(from), self.path.join(to))?;
         self.close(from);
         self.close(to);
-        match &mut *known {
-            Some([.., state]) if to == STATE => *state = self.inodes()?[2],
-            None if to == STATE => *known = self.inodes().ok(),
-            // There is no state database until the next one is in place.
-            Some(_) if from == STATE => *known = None,
-            // The node has given up its data, and must end for that reason, so that it starts over.
-            Some(_) if from == MARK => *known = None,
-            Some(_) | None => {}
+        // The node has given up its data, and must end for that reason, so that it starts over.
+        if from == MARK {
+            *known = None;
+        }
+        if let Some(known) = &mut *known {
+            known.remove(from);
+            if is_state(to) {
+                known.insert(to.to_owned(), self.inode(to)?);
+            }
         }
         self.sync_names()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        if let Some(known) = &mut *self.known.lock().expect("no holder panics") {
+            known.remove(name);
+        }
         self.close(name);
         match fs::remove_file(self.path.join(name)) {
             Ok(()) => self.sync_names(),
