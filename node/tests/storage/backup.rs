@@ -94,7 +94,7 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..]).unwrap();
         let opened = open(&home, "new", node).unwrap();
         let begin = &opened.found.start;
-        assert_eq!((begin.index, begin.term, &begin.membership), (Index(40 + SKIPPED), Term(9), &founders));
+        assert_eq!((begin.index, begin.term, &begin.membership), (Index(40 + SKIPPED), Term(1), &founders));
         assert_eq!((opened.found.entries.len(), opened.found.hard.damage, opened.found.joins), (0, None, false));
         assert_eq!(opened.machine.applied(), 40 + SKIPPED);
         assert!(opened.machine.service().jobs.live().eq(old.machine.service().jobs.live()));

@@ -137,13 +137,14 @@ pub fn restore_group(
     members: Membership,
 ) -> Result<(), BackupError> {
     let own = &mut opened.groups[files.group.position()];
-    let term = take_state(files, own)?;
+    take_state(files, own)?;
     if indexes.len() > 1 {
         recovery::resume(&mut own.machine, group, indexes);
     } else {
         recovery::forget_config(&mut own.machine);
     }
-    Ok(begin(opened, files.group, term, members)?)
+    // With the term of its backup, a node that was given a later one by mistake could win an election and replace acknowledged entries.
+    Ok(begin(opened, files.group, Term(1), members)?)
 }
 
 /// Replaces the state by the copy from a backup, and returns the term of its last entry.
