@@ -39,7 +39,15 @@ pub async fn identify(folder: &Folder, node: &NodeEntry) -> Answer {
         return Answer::Silent;
     };
     if status.cluster_id == folder.file.cluster_id && status.node == node.id.0 {
-        return Answer::Node(status.pid);
+        return match folder.other_home(node, status.pid) {
+            Some(home) if node.api.is_local() => Answer::Other(format!(
+                "{} runs from another directory: {} (pid {})",
+                node.name,
+                home.display(),
+                status.pid
+            )),
+            Some(_) | None => Answer::Node(status.pid),
+        };
     }
     let other = format!("node {} of cluster {:?} (pid {})", status.name, status.cluster_id, status.pid);
     Answer::Other(format!("{}: {} is taken by {other}", node.name, node.api))

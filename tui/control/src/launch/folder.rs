@@ -21,6 +21,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::mpsc,
     thread,
@@ -31,6 +32,7 @@ use raftdeck_shared::{
     certificate::Files,
     client::Credentials,
     cluster::{ClusterFile, NodeEntry},
+    system,
 };
 
 use super::{
@@ -44,6 +46,9 @@ use super::{
 use crate::{caller::Caller, node_names::find_node};
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
+
+/// A running node has this file of its data directory open.
+const LOG_DATABASE: &str = "log.db";
 
 /// The pause before a node is asked to stop once more, which ends its jobs at once.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
@@ -180,6 +185,18 @@ impl Folder {
 
     /// Returns the process of a node, if it runs.
     pub fn process(&self, node: &NodeEntry) -> Option<Process> {
+        self.recorded_process(node).filter(|process| self.other_home(node, process.pid).is_none())
+    }
+
+    /// The data directory of a process, if this folder has another one for the node: one of the two is a copy.
+    pub fn other_home(&self, node: &NodeEntry, pid: u32) -> Option<PathBuf> {
+        let own = fs::metadata(self.home(node).join(LOG_DATABASE)).ok()?;
+        let (path, open) = system::files_of(pid, |name| name == LOG_DATABASE).pop()?;
+        let is_other = open.is_file() && open.nlink() > 0 && (open.dev(), open.ino()) != (own.dev(), own.ino());
+        is_other.then(|| path.with_file_name(""))
+    }
+
+    fn recorded_process(&self, node: &NodeEntry) -> Option<Process> {
         let text = fs::read_to_string(self.home(node).join("pid")).ok()?;
         text.parse().ok().filter(Process::is_alive)
     }
@@ -260,6 +277,9 @@ impl Folder {
 
     /// Returns the tab of a node, if its terminal still runs.
     pub fn tab(&self, node: &NodeEntry) -> Option<Tab> {
+        if self.recorded_process(node).is_some_and(|process| self.other_home(node, process.pid).is_some()) {
+            return None;
+        }
         let text = fs::read_to_string(self.home(node).join("tab")).ok()?;
         text.parse().ok().filter(|tab: &Tab| tab.terminal.probe().is_ok())
     }
