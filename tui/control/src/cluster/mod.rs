@@ -5,6 +5,7 @@ pub mod groups;
 mod installed;
 pub mod members;
 pub mod one_node;
+pub(crate) mod other_cluster;
 pub mod placing;
 pub mod poll;
 pub mod quorum;

@@ -247,7 +247,7 @@ impl Target {
         Ok(tls.folder(&cluster_args.cluster_file("a token")?).join(AUTHORITIES))
     }
 
-    fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
+    pub(crate) fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         match cluster_args.find(&variable) {
             Found::File(path) => {
                 let flags = ["--cluster".to_owned(), whole(&path)].into();

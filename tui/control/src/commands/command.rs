@@ -188,6 +188,7 @@ impl Command {
 
     /// Runs it, and begins its reply with the old and the new values.
     pub(super) async fn execute_with(&self, changes: &[Difference], context: &Context) -> Result<(), Failure> {
+        let context = if self.changes_cluster() { &context.checked().await } else { context };
         let outcome = self.value.command().run(context).await?;
         for change in changes {
             context.out.note(&plain(&change.to_string()))?;
@@ -196,7 +197,7 @@ impl Command {
     }
 
     async fn dry_run(&self, context: &Context) -> Result<(), Failure> {
-        let (_, preview) = self.plan(context).await?;
+        let (_, preview) = self.plan(&context.checked().await).await?;
         let cluster = context.cluster_name();
         let mut lines = preview.lines(cluster.as_deref(), "now");
         lines.insert(0, format!("dry run: {}", plain(&preview.question)));

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::{
     caller::Caller,
-    cluster::{ClusterArgs, Target},
+    cluster::{ClusterArgs, Target, other_cluster},
     failure::Failure,
     out::Out,
 };
@@ -18,11 +18,19 @@ pub struct Context {
     found: Arc<OnceLock<Target>>,
     /// The command line is about to change that cluster.
     is_change: bool,
+    /// Another cluster answers at the addresses of the cluster file.
+    refusal: Option<String>,
 }
 
 impl Context {
     pub fn of_command_line(cluster_args: ClusterArgs, json: bool, is_change: bool) -> Context {
-        Context { cluster_args, out: Out::new(Caller::CommandLine, json), found: Arc::default(), is_change }
+        Context {
+            cluster_args,
+            out: Out::new(Caller::CommandLine, json),
+            found: Arc::default(),
+            is_change,
+            refusal: None,
+        }
     }
 
     /// Returns the context for a cluster that was found already. Output goes to the caller of the target.
@@ -32,6 +40,7 @@ impl Context {
             out: Out::new(target.caller.clone(), json),
             found: Arc::new(target.clone().into()),
             is_change: false,
+            refusal: None,
         }
     }
 
@@ -40,7 +49,22 @@ impl Context {
         Context { out: Out::new(Caller::Silent, false), ..self.clone() }
     }
 
+    /// Returns the context for a change. It gives no target if the change could reach another cluster.
+    pub(super) async fn checked(&self) -> Context {
+        let target = match self.found.get() {
+            Some(target) => Some(target.clone()),
+            // A pipe can be read only once.
+            None if self.cluster_args.cluster.as_ref().is_some_and(|path| !path.is_file()) => None,
+            None => Target::without_certificate(&self.cluster_args).ok(),
+        };
+        let Some(file) = target.and_then(|target| target.file) else { return self.clone() };
+        Context { refusal: Box::pin(other_cluster::find(&file)).await, ..self.clone() }
+    }
+
     pub fn target(&self) -> Result<Target, Failure> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone().into());
+        }
         let target = match self.found.get() {
             Some(target) => target,
             None => {
