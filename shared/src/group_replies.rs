@@ -18,7 +18,10 @@ impl WorkersReply {
     pub fn append(&mut self, next: WorkersReply) {
         for worker in next.workers {
             match self.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
-                Ok(place) => self.workers[place].running += worker.running,
+                Ok(place) => {
+                    self.workers[place].running += worker.running;
+                    self.workers[place].quiet &= worker.quiet;
+                }
                 Err(place) => self.workers.insert(place, worker),
             }
         }

@@ -8,7 +8,7 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
-use super::reader::{Partial, Reader};
+use super::reader::{Missing, Partial, Reader};
 use crate::{
     failure::Failure,
     object::ObjectId,
@@ -38,7 +38,33 @@ const LIMITS: Table<7> = Table {
 pub const THROTTLED_COLUMNS: Columns = &[("queue", 0), ("key", 1), ("held back", 0), ("next job", 2), ("waits for", 0)];
 
 pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
-    reader.of_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append).await
+    let all = reader
+        .of_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append)
+        .await?;
+    let has_partitions = all.found.queues.iter().any(|limits| limits.queue.contains('@'));
+    if has_partitions && reader.routes().await?.group_count() > 1 { compare_partitions(reader).await } else { Ok(all) }
+}
+
+/// A `limit` that has failed may have reached only some partitions of its queue.
+async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
+    let gather = |all: &mut LimitsReply, next: LimitsReply| {
+        all.queues.extend(next.queues);
+        all.waits.extend(next.waits);
+    };
+    let mut read = reader.of_each_group(|client, timeout| async move { client.limits(timeout).await }, gather).await?;
+    let group_count = reader.routes().await?.group_count();
+    let have_all_answered = read.missing.is_empty();
+    read.found.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
+    for parts in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
+        let lacks_one =
+            have_all_answered && parts.len() < GroupSet::of_queue(&parts[0].queue, group_count).iter().count();
+        if lacks_one || parts.iter().any(|part| *part != parts[0]) {
+            let why = "they have other limits; repeat `raftdeck limit`".to_owned();
+            read.missing.push(Missing { source: format!("some partitions of {}", parts[0].queue), why });
+        }
+    }
+    read.found.queues.dedup_by(|a, b| a.queue == b.queue);
+    Ok(read)
 }
 
 /// Reads the limits of one queue from its own group, so that no other group has to answer.

@@ -65,6 +65,8 @@ pub struct Queue {
     parts: BTreeMap<GroupId, QueueStatus>,
     /// Whether the cluster has several groups, so that they are named.
     has_groups: bool,
+    /// A group does not list its partition, which is therefore neither used nor paused.
+    has_unused_part: bool,
     /// The time of the status, by the clock of its node.
     at_ms: u64,
 }
@@ -76,6 +78,7 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
     let reads = Vec::from_iter(groups.iter().map(|group| of_group(reader, *group, pages_max)));
     let mut queues: BTreeMap<String, Queue> = BTreeMap::new();
     let mut missing = Vec::new();
+    let mut complete = Vec::new();
     for (group, read) in groups.iter().zip(join_all(reads).await) {
         let status = match read {
             Ok(status) => status,
@@ -88,12 +91,18 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
         if status.other_queue_count > 0 {
             missing
                 .push(Missing { source: format!("a part of {group}"), why: "`raftdeck queues` lists all".to_owned() });
+        } else {
+            complete.push(*group);
         }
         for part in status.queues {
             let new =
                 || Queue { name: part.name.clone(), has_groups: count > 1, at_ms: status.at_ms, ..Queue::default() };
             queues.entry(part.name.clone()).or_insert_with(new).parts.insert(*group, part);
         }
+    }
+    for queue in queues.values_mut() {
+        let mut holders = GroupSet::of_queue(&queue.name, count).iter();
+        queue.has_unused_part = holders.any(|group| complete.contains(&group) && !queue.parts.contains_key(&group));
     }
     Ok(Partial { found: queues.into_values().collect(), missing })
 }
@@ -128,13 +137,19 @@ impl Queue {
     /// Takes a queue from the status of a node. `group` is that of the status, if it is to be named.
     pub fn of_status(status: &QueueStatus, group: Option<GroupId>, at_ms: u64) -> Queue {
         let parts = [(group.unwrap_or(GroupId::FIRST), status.clone())].into();
-        Queue { name: status.name.clone(), parts, has_groups: group.is_some(), at_ms }
+        Queue { name: status.name.clone(), parts, has_groups: group.is_some(), has_unused_part: false, at_ms }
     }
 
     /// Adds up the counts of its partitions.
     pub fn sum(&self) -> QueueStatus {
         let count = |state| self.parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.count(state)));
-        QueueStatus::new(self.name.clone(), self.parts.values().any(|part| part.paused), count)
+        let is_running = self.has_unused_part || self.parts.values().any(|part| !part.paused);
+        QueueStatus::new(self.name.clone(), self.has_paused_part() && !is_running, count)
+    }
+
+    /// A `pause` or `resume` that has failed may have reached only some groups.
+    fn has_paused_part(&self) -> bool {
+        self.parts.values().any(|part| part.paused)
     }
 
     /// Percentiles do not add up, so each partition keeps its handlers.
@@ -185,7 +200,7 @@ impl Queue {
 
         row.field("oldest", handlers().filter_map(|figures| figures.waiting_since_ms).min().map(row::Value::Age))
             .field("jobs/s", handlers().map(|figures| figures.completed_per_s(self.at_ms)).sum::<f64>().round() as u64)
-            .toned("paused", all.paused.then_some("paused"), Tone::Bad)
+            .toned("paused", self.has_paused_part().then_some(if all.paused { "paused" } else { "partly" }), Tone::Bad)
             .field("handlers", Vec::from_iter(handlers().map(|figures| self.describe(figures))).join("\n"))
             .argument("handler", Some(Vec::from_iter(handlers().map(|figures| &*figures.handler)).join(" ")))
     }
@@ -294,7 +309,7 @@ mod tests {
     fn a_partitioned_queue_names_its_groups() {
         let part = QueueStatus { handlers: vec![HandlerFigures::default()], ..QueueStatus::default() };
         let parts = [(GroupId(2), part.clone()), (GroupId(3), part)].into();
-        let queue = Queue { name: "hot".into(), parts, has_groups: true, at_ms: 0 };
+        let queue = Queue { has_unused_part: false, name: "hot".into(), parts, has_groups: true, at_ms: 0 };
         assert_eq!(queue.to_json()["groups"], json!([2, 3]));
         let text = table_with_handlers(std::slice::from_ref(&queue), None);
         assert!(["hot (g2,g3)", "hot (g2)", "hot (g3)"].into_iter().all(|label| text.contains(label)), "{text}");

@@ -195,6 +195,15 @@ impl Reader {
                 return Err(error.into());
             }
         }
+        self.of_each_group(read, append).await
+    }
+
+    /// Asks each group by itself.
+    pub(super) async fn of_each_group<T: Default, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        read: impl Fn(Arc<Client>, Duration) -> F,
+        append: fn(&mut T, T),
+    ) -> Result<Partial<T>, Failure> {
         let routes = self.routes().await?;
         let (leaderless, led): (Vec<GroupId>, Vec<GroupId>) =
             GroupSet::all(routes.group_count()).iter().partition(|group| routes.leaderless.contains(group));

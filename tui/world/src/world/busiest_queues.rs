@@ -24,5 +24,5 @@ impl World {
 fn sum(parts: &[&QueueStatus]) -> QueueStatus {
     let count = |state| parts.iter().fold(0, |sum: u64, part| sum.saturating_add(part.count(state)));
     let handlers = parts.iter().flat_map(|part| part.handlers.clone()).collect();
-    QueueStatus { handlers, ..QueueStatus::new(parts[0].name.clone(), parts.iter().any(|part| part.paused), count) }
+    QueueStatus { handlers, ..QueueStatus::new(parts[0].name.clone(), parts.iter().all(|part| part.paused), count) }
 }

@@ -76,7 +76,7 @@ fn depth(jobs: &Jobs, name: &str) -> QueueDepth {
 fn sum(parts: &[QueueDepth]) -> QueueDepth {
     QueueDepth {
         name: parts[0].name.clone(),
-        paused: parts.iter().any(|part| part.paused),
+        paused: parts.iter().all(|part| part.paused),
         available: parts.iter().map(|part| part.available).sum(),
         running: parts.iter().map(|part| part.running).sum(),
         scheduled: parts.iter().map(|part| part.scheduled).sum(),
