@@ -161,6 +161,8 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         // All that follows the name of the selected group is about it.
         leads.1.spans.insert(0, Span::raw(format!("{}: ", world.group())));
         parts.extend([(1, groups::summary(model, &overview.groups, brief)), (5, leads.1)]);
+        let mut leaders = overview.groups.iter().filter_map(|group| world.by_id(group.leader?));
+        parts.extend(leaders.any(|node| !node.live()).then(|| part(1, Tone::Bad, "leader UNREACHABLE".into())));
     }
     let jobs = &overview.jobs;
     let (graph, _) = depth::graph(model, if brief { 8 } else { 20 }, 1);

@@ -91,9 +91,10 @@ impl LivePreview for Transfer {
             return Err(format!("{node} has no vote: only a voter can lead").into());
         }
         let quorum = cluster.describe(&cluster.network);
+        let group = if cluster.groups.is_empty() { "" } else { " --group 1" };
         Ok(Preview {
             note: NOTE.into(),
-            undo: cluster.leader.map_or_else(String::new, |leader| format!("transfer {}", cluster.name(leader))),
+            undo: cluster.leader.map_or_else(String::new, |leader| format!("transfer {}{group}", cluster.name(leader))),
             hits_leader: true,
             ..Preview::new(format!("Make {node} the leader?"), quorum.clone(), quorum)
         })
