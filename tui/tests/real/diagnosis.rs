@@ -2,10 +2,14 @@
 
 use std::fs;
 
-use raftdeck_shared::client::{Client, ClientError, Credentials, Keys};
+use raftdeck_shared::{
+    client::{Client, ClientError, Credentials, Keys},
+    groups::GroupSet,
+    wire::PauseQueueRequest,
+};
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{wait_for, wanted},
+    wait::{block_for, wait_for, wanted},
 };
 use serde_json::Value;
 
@@ -173,7 +177,7 @@ async fn a_file_that_differs_does_not_take_effect_through_a_recovery() {
 }
 
 #[tokio::test]
-async fn a_file_that_differs_does_not_take_effect_through_a_removal() {
+async fn a_file_that_differs_does_not_take_effect_through_a_change_of_members() {
     let cluster = Cluster::start(2, "[jobs]\nkeep_finished = 777\n");
     cluster.run("submit echo a --wait");
     let path = cluster.path("cluster.toml");
@@ -185,8 +189,10 @@ async fn a_file_that_differs_does_not_take_effect_through_a_removal() {
         wanted(files.any(|file| file.settings.contains("keep_finished = 5\n")), |differs| *differs)
     };
     wait_for("the leader to know the new file", WITHIN, reported).await;
-    let refused = cluster.call(&["remove", "n2"]);
-    assert!(refused.code == 1 && refused.err.contains("keep_finished from 777 to 5"), "{refused:?}");
+    for change in [&["remove", "n2"][..], &["remove", "n2", "--force"], &["add", "n3"]] {
+        let refused = cluster.call(change);
+        assert!(refused.code == 1 && refused.err.contains("keep_finished from 777 to 5"), "{refused:?}");
+    }
     cluster.run("remove n1");
 }
 
@@ -199,4 +205,46 @@ async fn changes_pass_by_a_first_node_that_accepts_connections_but_does_not_answ
     keys.put("colour", "blue").await.unwrap();
     let removal = Client::new(nodes).unwrap().remove_member(1, WITHIN).await;
     assert!(matches!(removal, Err(ClientError::Refused { .. })), "{removal:?}");
+}
+
+#[test]
+fn the_file_of_another_cluster_with_the_same_addresses_changes_nothing() {
+    let cluster = Cluster::start(1, "");
+    let mut other = cluster.file.clone();
+    other.cluster_id = "last-week".into();
+    let path = cluster.path("other.toml").display().to_string();
+    fs::write(&path, other.to_toml()).unwrap();
+    for change in ["submit echo a", "keys put a b", "pause mail", "pause mail --dry-run"] {
+        let words = Vec::from_iter(["--cluster", &path].into_iter().chain(change.split(' ')));
+        // A node that is too slow for the probe is not recognized.
+        let refused =
+            || wanted(Cluster::call_elsewhere(&words), |output| output.code == 1 && output.err.contains("is taken by"));
+        block_for(change, WITHIN, refused);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn commands_on_the_copy_of_a_folder_leave_the_nodes_of_the_original_alone() {
+    let cluster = Cluster::start(1, "");
+    let copy = cluster.path("copy");
+    fs::create_dir_all(copy.join("n1")).unwrap();
+    for file in ["cluster.toml", "n1/pid", "n1/log.db"] {
+        fs::copy(cluster.path(file), copy.join(file)).unwrap();
+    }
+    let down = Cluster::call_elsewhere(&["--dir", copy.to_str().unwrap(), "down"]);
+    assert!(down.out.contains("n1 was not running"), "{down:?}");
+    cluster.run("submit echo a --wait");
+}
+
+#[tokio::test]
+async fn a_queue_counts_as_paused_only_if_all_its_partitions_are() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 3");
+    let group = GroupSet::of_queue("mail@2", 3).iter().next().unwrap();
+    let pause = PauseQueueRequest { queue: "mail@2".into(), paused: true, ..Default::default() };
+    cluster.client(None).in_group(group).call(pause, WITHIN).await.unwrap();
+    let queues = cluster.run("queues");
+    assert!(queues.contains("partly"), "{queues}");
+    cluster.run("pause mail@2");
+    assert!(cluster.run("queues").contains("paused"));
 }

@@ -53,6 +53,7 @@ pub mod members {
     pub mod move_replica;
     pub mod remove;
     pub mod restart;
+    mod retention;
     pub mod snapshot;
     pub mod transfer;
 }

@@ -20,7 +20,10 @@ use raftdeck_shared::{
 use serde_json::json;
 use tonic::Code;
 
-use super::drain;
+use super::{
+    drain,
+    retention::{self, MemberChange},
+};
 use crate::{
     cluster::{
         CALL_WITHIN, Target, View, address,
@@ -84,6 +87,9 @@ impl Execute for Add {
         let has_groups = !view.groups().is_empty();
         if has_groups && self.learner {
             return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
+        }
+        if members.members.iter().all(|member| name(member) != self.node) {
+            retention::check(&client, MemberChange::Add, CALL_WITHIN).await?;
         }
         let own = match &target.folder {
             Some(folder) if self.api.is_none() => Some(OwnNode::start(folder, self, &members, &view).await?),

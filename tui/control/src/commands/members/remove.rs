@@ -13,14 +13,16 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use raftdeck_shared::{
     client::{Client, ClientError},
-    cluster::{ClusterSettings, NodeEntry},
+    cluster::NodeEntry,
     ids::NodeId,
-    wire::{Member, MemberConfig, MemberRole, MembersReply, place_request::Change},
+    wire::{Member, MemberRole, MembersReply, place_request::Change},
 };
 use serde_json::json;
-use tonic::Code;
 
-use super::drain;
+use super::{
+    drain,
+    retention::{self, MemberChange},
+};
 use crate::{
     cluster::{
         Target, View,
@@ -66,9 +68,7 @@ impl Execute for Remove {
         let mut unreplaced = 0;
         let (id, node, took_ms) = match (find(&before, &self.node), own) {
             (Ok(member), _) => {
-                if !self.force {
-                    check_retention(&client, member, self.within).await?;
-                }
+                retention::check(&client, MemberChange::Remove(member.node), self.within).await?;
                 let start = Instant::now();
                 if !view.groups().is_empty() {
                     unreplaced = self.drain(target, &view, NodeId(member.node)).await?;
@@ -174,30 +174,6 @@ impl Remove {
             })
         })
         .await
-    }
-}
-
-/// Refuses a removal that would give the majority to files with other rules for finished jobs.
-async fn check_retention(client: &Client, member: &Member, timeout: Duration) -> Result<(), Failure> {
-    let config = match client.config(timeout).await {
-        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Ok(()),
-        config => config?,
-    };
-    let is_applied = config.version > 0;
-    let Ok(now) = ClusterSettings::parse(&config.settings) else { return Ok(()) };
-    let stays = |other: &&MemberConfig| other.address.as_ref().is_some_and(|address| address.node != member.node);
-    let rest = Vec::from_iter(config.members.iter().filter(stays));
-    let files =
-        Vec::from_iter(rest.iter().filter_map(|other| ClusterSettings::parse(&other.file.as_ref()?.settings).ok()));
-    let after = ClusterSettings::agreed(&Vec::from_iter(&files), rest.len(), Some(&now));
-    let mut changes = after.iter().flat_map(|after| now.differences(after));
-    match changes.find(|change| change.setting.contains("keep_finished")) {
-        Some(change) if !is_applied => Err(format!(
-            "removing {} would change {} from {} to {}, as the other nodes' files have it; correct those files and reload, or use --force",
-            name(member), change.setting, change.cluster, change.file
-        )
-        .into()),
-        Some(_) | None => Ok(()),
     }
 }
 
