@@ -13,6 +13,7 @@ use raftdeck_types::{
     limits::{LOG_LINE_BYTES_MAX, STEPS_MAX},
 };
 use tokio::time::sleep;
+use tonic::Code;
 use tracing::warn;
 
 use super::{
@@ -78,15 +79,21 @@ impl Job {
     /// Returns the result that an earlier attempt has recorded for a step. Otherwise runs `work` and records its result.
     ///
     /// # Errors
-    /// `work` has failed, or the cluster has not recorded the step. The next attempt may then run it again.
+    /// `work` has failed, or the cluster has not recorded the step. The next attempt may then run it again. A step that can
+    /// never be recorded, such as for its name, discards the job instead.
     pub async fn step(&self, name: &str, work: impl Future<Output = Outcome>) -> Outcome {
         if let Some(step) = self.steps.iter().find(|step| step.name == name) {
             return Ok(step.value.clone());
         }
         let value = work.await?;
         let progress = Progress { steps: [(name.into(), value.clone())].into(), ..Progress::default() };
-        self.send(&progress, STEP_REPORT_WITHIN).await?;
-        Ok(value)
+        match self.send(&progress, STEP_REPORT_WITHIN).await {
+            Ok(()) => Ok(value),
+            Err(refusal @ ClientError::Refused { code: Code::InvalidArgument | Code::OutOfRange, .. }) => {
+                Err(JobError::Discard(format!("step {name:?} cannot be recorded: {refusal}")))
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Records a step with the next report, without waiting for it.

@@ -124,3 +124,15 @@ fn a_command_ends_with_its_lock() {
     );
     assert!(held.code == 1 && !held.out.contains("survived"), "{held:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_can_never_be_recorded_discards_its_job() {
+    let cluster = Cluster::start(1, "");
+    let worker = Worker::new("w", cluster.client(None), Options::default())
+        .handle("mail", async |job: Job| job.step("to ann", async { Ok("sent".into()) }).await);
+    tokio::spawn(worker.run(pending::<()>()));
+    cluster.until("workers", "mail").await;
+    cluster.run("submit mail --retry-delay 1h");
+    let job = cluster.until("job 1", "cannot be recorded").await;
+    assert!(job.starts_with("job 1 discarded"), "{job}");
+}
