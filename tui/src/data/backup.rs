@@ -138,6 +138,9 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
         let how = if args.file.is_dir() { "--keep N writes into a folder" } else { "--force replaces it" };
         return Err(format!("{name} exists; {how}").into());
     }
+    if args.force && args.file.exists() && !args.file.is_file() {
+        return Err(format!("{name}: --force replaces only a regular file; `-` writes to stdout").into());
+    }
     let mut signals = Signals::of(&target.caller)?;
     // A file that is not complete is removed when this ends, also by a signal.
     let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };

@@ -231,15 +231,17 @@ pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFi
         path.ok_or_else(|| Failure::Usage("--data needs --cluster with the file that the node will run with".into()))?;
     let file = ClusterFile::load(path)?;
     let node = file.node(name).cloned().ok_or_else(|| format!("{}: there is no node {name:?}", path.display()))?;
-    if node.joins {
-        let how = "delete that line on all machines, or write new files with `raftdeck init --from BACKUP`";
-        return Err(format!(
-            "{}: {name} has joins = true, but must be one of the first members; {how}",
-            path.display()
-        )
-        .into());
-    }
     Ok((file, node))
+}
+
+/// Refuses a node that cannot begin a new cluster.
+pub fn check_founder(node: &NodeEntry) -> Result<(), Failure> {
+    if !node.joins {
+        return Ok(());
+    }
+    let how = "delete that line on all machines, or write new files with `raftdeck init --from BACKUP`";
+    Err(format!("in the cluster file, {} has joins = true, but must be one of the first members; {how}", node.name)
+        .into())
 }
 
 /// Refuses a cluster file with the id of the old cluster: their nodes could talk to each other.
@@ -253,6 +255,7 @@ pub fn check_id(file: &ClusterFile, old: &str) -> Result<(), Failure> {
 impl Plan {
     fn for_node(cluster_args: &ClusterArgs, name: &str, data: &Path, header: &BackupHeader) -> Result<Plan, Failure> {
         let (file, node) = node_of_file(cluster_args, name)?;
+        check_founder(&node)?;
         check_id(&file, &header.cluster_id)?;
         Ok(Plan { file, nodes: vec![(node, data.to_owned())], folder: None })
     }

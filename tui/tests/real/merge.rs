@@ -59,6 +59,12 @@ async fn a_merge_brings_all_jobs_back() {
         assert!(cluster.run(&format!("recover {node} --merge")).contains("merged and verified"));
     }
     assert!(cluster.run("recover n2 --merge").contains("nothing to merge"));
+    let mut joined = cluster.file.clone();
+    joined.nodes[0].joins = true;
+    let [file, own, other] = ["joined.toml", "n1", "n2"].map(|name| cluster.path(name).display().to_string());
+    fs::write(&file, joined.to_toml()).unwrap();
+    let merged = Cluster::call_elsewhere(&["--cluster", &file, "recover", "n1", "--data", &own, "--merge", &other]);
+    assert!(merged.out.contains("merged and verified"), "{merged:?}");
     cluster.up();
     cluster.all_until("all jobs", |status| status.live_jobs == JOBS && !status.damaged).await;
     let client = cluster.client(None);

@@ -34,7 +34,7 @@ use raftdeck_shared::{
 };
 use serde_json::json;
 
-use super::restore::{blocking, check_id, node_of_file};
+use super::restore::{blocking, check_founder, check_id, node_of_file};
 use crate::Out;
 
 #[derive(Clone, Debug, Args)]
@@ -164,6 +164,7 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     let cluster_id = match &folder {
         Some(_) => new_cluster_id(),
         None => {
+            check_founder(&node)?;
             check_id(&file, &survivor.identity.cluster_id)?;
             if file.founders().count() > 1 {
                 return Err(format!("the cluster file must have {} alone; add the others later", node.name).into());

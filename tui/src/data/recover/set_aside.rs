@@ -13,7 +13,7 @@ use raftdeck_replica::storage::{
     set_aside::{self, Exported},
 };
 use raftdeck_shared::{
-    cluster::{ClusterFile, RetentionScope},
+    cluster::{ClusterFile, ClusterSettings, RetentionScope},
     ids::GroupId,
     wire::{BackupHeader, BackupSource},
 };
@@ -45,7 +45,8 @@ pub(super) fn run(
     for group in GroupId::all(file.groups.count) {
         let folder = tempfile::tempdir()?;
         let mut copy = Directory::open(&folder.path().join("copy"))?;
-        let found = if set_aside::has(directory, group)? { describe(directory, group, &copy) } else { Ok(None) };
+        let found =
+            if set_aside::has(directory, group)? { describe(directory, group, &copy, &mut file) } else { Ok(None) };
         let (sealed, header) = match found {
             Ok(Some((row, sealed, header))) => {
                 rows.push(row);
@@ -87,16 +88,25 @@ pub(super) fn run(
     if to.is_some() && !has_data { Err("no backup was written".into()) } else { Ok(()) }
 }
 
+/// Also takes the settings of the log into `file`, because a restored cluster follows the file in its backup.
 fn describe(
     directory: &Directory,
     group: GroupId,
     copy: &Directory,
+    file: &mut ClusterFile,
 ) -> anyhow::Result<Option<(Value, Sealed, BackupHeader)>> {
     let Some(Exported { machine, end, corrupt_jobs }) = set_aside::export(directory, group, copy)? else {
         return Ok(None);
     };
     let (sealed, header) = backup::seal(copy)?;
     let state = machine.service();
+    let applied = state.placement.config();
+    let logged = if applied.version > 0 { &applied.settings } else { &state.placement.agreed().settings };
+    if group == GroupId::FIRST
+        && let Ok(settings) = ClusterSettings::parse(logged)
+    {
+        *file = settings.laid_over(file);
+    }
     let row = json!({
         "group": group.0, "last": end.index.0, "term": end.term.0, "generation": state.placement.origin().generation,
         "jobs": header.jobs, "live_jobs": state.jobs.live_count(),
