@@ -105,7 +105,12 @@ fn describe(
     if group == GroupId::FIRST
         && let Ok(settings) = ClusterSettings::parse(logged)
     {
+        // Where the two differ, counting for each group keeps more jobs.
+        let counts_per_group = file.jobs.keep_finished_per == Some(RetentionScope::Group);
         *file = settings.laid_over(file);
+        if counts_per_group {
+            file.jobs.keep_finished_per = Some(RetentionScope::Group);
+        }
     }
     let row = json!({
         "group": group.0, "last": end.index.0, "term": end.term.0, "generation": state.placement.origin().generation,
