@@ -246,5 +246,5 @@ async fn a_queue_counts_as_paused_only_if_all_its_partitions_are() {
     let queues = cluster.run("queues");
     assert!(queues.contains("partly"), "{queues}");
     cluster.run("pause mail@2");
-    assert!(cluster.run("queues").contains("paused"));
+    assert!(cluster.run("queues").contains("yes"));
 }
