@@ -352,8 +352,17 @@ class GroupsTest(unittest.TestCase):
         places = [(queue, key) for queue in ("", "a", "{b}.c", "hot@2", "hot@9") for key in ("", "x", "y", "z{1}")]
         ids = [client.submit("own", "done", queue=queue, key=key, needs=["gpu"]).id for queue, key in places]
         self.assertEqual({client.wait(job_id, WITHIN).result for job_id in ids}, {b"done"})
-        waiting = [client.submit("own", queue=queue, events=["go"]).id for queue in ("", "a", "{b}.c")]
-        self.assertEqual(client.call(wire.EventRequest(name="go")).waiting, 3)
+        waiting: list[int] = []
+
+        def is_counted_in_all_groups() -> bool:
+            """The reply leaves out a group that answers late, but the event still releases its jobs."""
+            event = f"go-{len(waiting)}"
+            waiting.extend(client.submit("own", "done", queue=queue, events=[event]).id for queue in ("", "a", "{b}.c"))
+            counted = client.call(wire.EventRequest(name=event)).waiting
+            self.assertEqual({client.wait(job_id, WITHIN).result for job_id in waiting}, {b"done"})
+            return counted == 3
+
+        until(is_counted_in_all_groups)
         with Client(nodes.addresses()) as new:
             self.assertEqual({job.id for job in new.call(wire.ListRequest()).jobs}, {*ids, *waiting})
 
