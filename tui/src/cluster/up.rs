@@ -110,7 +110,7 @@ pub struct NewCluster {
     /// Run in slow motion: timers and messages are slow enough to watch
     #[arg(long)]
     slow: bool,
-    /// Encrypt all connections, and accept only callers with a certificate
+    /// Encrypt connections, and accept only callers with a certificate or a token
     #[arg(long)]
     tls: bool,
     /// First API port; peer ports are 100 higher [default: free ports]
