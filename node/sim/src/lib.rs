@@ -10,7 +10,7 @@
 //! `seeds` and `scenarios` run all that, and `show` does so for an observer.
 //!
 //! That the simulator notices a broken law is proven with deliberate bugs (`mutants.toml` beside this crate):
-//! `cargo run --release --example mutants`.
+//! `cargo run --example mutants`.
 
 mod cluster;
 pub mod disk;

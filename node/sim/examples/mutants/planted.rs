@@ -69,7 +69,9 @@ fn cargo(verb: &str, package: &str) -> Command {
 
 /// A test that does not compile fails its control too, and so catches nothing.
 fn run_test(package: &str, name: &str, switch: &str) -> Result<Option<String>, String> {
-    let output = cargo("test", package).args(["--lib", name]).env(list::SWITCH, switch).output();
+    // The tests that crash a simulated disk after each operation are outside the library.
+    let targets: &[&str] = if package == env!("CARGO_PKG_NAME") { &["--lib", "--test", "sim"] } else { &["--lib"] };
+    let output = cargo("test", package).args(targets).arg(name).env(list::SWITCH, switch).output();
     let output = output.map_err(|error| format!("cannot run cargo: {error}"))?;
     Ok((!output.status.success()).then(|| "it fails".to_owned()))
 }
