@@ -96,8 +96,10 @@ pub struct Keys {
     nodes: Arc<[Channel]>,
     /// The node that answered last.
     at: Arc<AtomicUsize>,
-    /// No node has answered yet, and a connection does not show that one will. See [`probe`].
-    needs_probe: Arc<AtomicBool>,
+    /// A connection does not show that its node will answer, and there are others to choose from. See [`probe`].
+    needs_probe: bool,
+    /// A probe has chosen `at`.
+    has_probed: Arc<AtomicBool>,
     headers: Headers,
     /// `NAME:PASSWORD`.
     user: Option<Arc<str>>,
@@ -162,11 +164,12 @@ impl Keys {
             return Err(ClientError::NotDone("expected the address of at least one node".into()));
         }
         let user = std::env::var("ETCDCTL_USER").ok().map(Arc::from);
-        let needs_probe = Arc::new(AtomicBool::new(matches!(credentials, Credentials::None) && nodes.len() > 1));
+        let needs_probe = matches!(credentials, Credentials::None) && nodes.len() > 1;
         Ok(Keys {
             nodes,
             at: Arc::default(),
             needs_probe,
+            has_probed: Arc::default(),
             headers: Headers::default(),
             user,
             retry_for: Duration::from_secs(10),
@@ -184,7 +187,7 @@ impl Keys {
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Keys {
         let headers = Headers { login: Arc::default(), group: Some(group), ..self.headers };
-        Keys { at: Arc::new(group.position().into()), headers, ..self.clone() }
+        Keys { at: Arc::new(group.position().into()), has_probed: Arc::default(), headers, ..self.clone() }
     }
 
     /// Makes one attempt at each request, which a node without a leader refuses. Otherwise a request is tried for 10 seconds.
@@ -360,7 +363,7 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        if self.needs_probe.load(Ordering::Relaxed) {
+        if self.needs_probe && !self.has_probed.load(Ordering::Relaxed) {
             Box::pin(self.skip_silent_nodes()).await;
         }
         let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
@@ -409,7 +412,7 @@ impl Keys {
                 break;
             }
         }
-        self.needs_probe.store(false, Ordering::Relaxed);
+        self.has_probed.store(true, Ordering::Relaxed);
     }
 
     fn user(&self) -> Option<(&str, &str)> {

@@ -8,6 +8,7 @@ use raftdeck_shared::{
         AuthRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, CompactionRequest, auth_client::AuthClient,
         kv_client::KvClient,
     },
+    ids::GroupId,
 };
 use raftdeck_test_support::cluster::Cluster;
 use tokio::{io::AsyncReadExt as _, net::TcpListener, sync::oneshot};
@@ -63,4 +64,17 @@ async fn a_password_counts_beside_a_certificate() {
     auth.auth_enable(AuthRequest {}).await.unwrap();
     assert!(matches!(keys.put("a", "1").await, Err(ClientError::Refused { .. })));
     keys.with_user("root", "r").put("a", "1").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_write_in_each_group_avoids_a_silent_node() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 2");
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // The client of the second group begins with the second address.
+    let addresses = [cluster.file.nodes[0].api.to_string(), silent.local_addr().unwrap().to_string()];
+    let keys = Keys::new(&cluster.credentials(), addresses).unwrap();
+    for keys in [keys.clone(), keys.in_group(GroupId(2))] {
+        keys.put("colour", "blue").await.unwrap();
+        assert_eq!(keys.get("colour").await.unwrap().unwrap().value, "blue");
+    }
 }
