@@ -11,7 +11,6 @@ use super::{
     call_stream::Content,
     groups::Router,
     routes::Route,
-    sessions::Sessions,
 };
 use crate::calls;
 use crate::wire::{
@@ -28,7 +27,13 @@ impl Client {
     pub fn for_node(&self, groups: usize) -> Client {
         let requester = Requester::new(self.requester.routes.unconnected());
         requester.routes.set_group_count(groups);
-        Client { requester, sessions: Sessions::default(), router: Some(Router::default()), origin: None }
+        Client {
+            requester,
+            sessions: Arc::default(),
+            session_pool: None,
+            router: Some(Router::default()),
+            origin: None,
+        }
     }
 
     /// Returns a client whose reads, and requests to [`Client::forward`], are those of another caller.

@@ -61,7 +61,10 @@ mod shares;
 mod token;
 
 #[doc(hidden)]
-pub use self::attempts::{AttemptListener, error_of_attempt};
+pub use self::{
+    attempts::{AttemptListener, error_of_attempt},
+    sessions::SessionPool,
+};
 pub use self::{
     bulk::{BulkAction, BulkError},
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
@@ -105,7 +108,8 @@ pub const CLAIM_WAIT_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Client {
     requester: Requester,
-    sessions: Sessions,
+    sessions: Arc<Sessions>,
+    session_pool: Option<SessionPool>,
     /// `None` if the client sends all its calls to one group.
     router: Option<Router>,
     /// The caller for which a node uses this client.
@@ -133,7 +137,8 @@ impl Client {
         let routes = Routes::new(addresses.into_iter().collect(), credentials)?;
         Ok(Client {
             requester: Requester::new(routes),
-            sessions: Sessions::default(),
+            sessions: Arc::default(),
+            session_pool: None,
             router: Some(Router::default()),
             origin: None,
         })
@@ -153,6 +158,14 @@ impl Client {
         Client { requester: Requester { listener: Some(listener), ..self.requester }, ..self }
     }
 
+    /// Reuses the sessions of earlier clients of the same cluster and user. It is for the console, and no stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_sessions(self, pool: SessionPool) -> Client {
+        let group = self.router.is_none().then_some(self.requester.routes.group);
+        Client { sessions: pool.of(group), session_pool: Some(pool), ..self }
+    }
+
     /// Returns a client that sends all its calls to one Raft group, over the connections of this one.
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Client {
@@ -161,7 +174,8 @@ impl Client {
             on_wait: self.requester.on_wait,
             listener: self.requester.listener.clone(),
         };
-        Client { requester, sessions: Sessions::default(), router: None, origin: self.origin.clone() }
+        let sessions = self.session_pool.as_ref().map(|pool| pool.of(Some(group))).unwrap_or_default();
+        Client { requester, sessions, session_pool: None, router: None, origin: self.origin.clone() }
     }
 
     /// Executes an operation once. The client fills in the session of the request.

@@ -8,12 +8,26 @@
 //! The session that was used last is used first. After many concurrent calls, the sessions that a few calls do not need
 //! are left to expire.
 
-use std::sync::{Mutex, MutexGuard};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+};
 
-use crate::wire::SessionCall;
+use crate::{ids::GroupId, wire::SessionCall};
 
 /// Most sessions kept for later calls.
 const FREE_MAX: usize = 256;
+
+/// Sessions that outlast their client. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct SessionPool(Arc<Mutex<BTreeMap<Option<GroupId>, Arc<Sessions>>>>);
+
+impl SessionPool {
+    /// The sessions for clients of one group, or with `None` for clients that route.
+    pub(super) fn of(&self, group: Option<GroupId>) -> Arc<Sessions> {
+        Arc::clone(self.0.lock().expect("no holder panics").entry(group).or_default())
+    }
+}
 
 /// The last call of each session that is free, the session used last at the end.
 #[derive(Debug, Default)]

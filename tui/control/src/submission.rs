@@ -53,7 +53,8 @@ pub enum Told {
 /// Submits a job as applications do: it follows the leader, and tries again until it has an answer.
 pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Failure> {
     let reporter = Arc::new(Reporter::new(target));
-    let client: Client = target.client_of_caller()?.with_listener(reporter.clone());
+    let client: Client =
+        target.client_of_caller()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
     // The client has to outlast a failover, and in slow motion that takes much longer.
     let is_slow = target.file.as_ref().is_some_and(|file| file.timing.message_delay_ms > 0);
     let outcome = client.submit(job, if is_slow { 3 * CALL_WITHIN } else { CALL_WITHIN }).await;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raftdeck_shared::client::Keys;
+use raftdeck_control::{cluster::Target, submission};
+use raftdeck_shared::{client::Keys, wire::NewJob};
 use raftdeck_test_support::{
     cluster::Cluster,
     wait::{block_for, wanted},
@@ -175,4 +176,20 @@ fn the_demo_opens_with_a_hint_and_the_jobs_of_a_shop() {
     });
     terminal.keys(&["q"]);
     terminal.until("the end", |screen| screen.contains("ended 0"));
+}
+
+/// Otherwise a leader without a majority would append a new session, and never the job.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_submits_append_only_their_job() {
+    for groups in [1, 3] {
+        let cluster = Cluster::with_options(&format!("--nodes 1 --groups {groups}"));
+        let target = Target::of_addresses(&[cluster.file.nodes[0].api.to_string()]).unwrap();
+        let job = NewJob { handler: "unknown".into(), queue: "unserved".into(), ..NewJob::default() };
+        let mut indexes = Vec::new();
+        for _ in 0..10 {
+            indexes.push(submission::with_retries(&target.clone(), job.clone()).await.unwrap().index);
+        }
+        // The node appends entries of its own between some of them.
+        assert!(indexes.windows(2).any(|pair| pair[1] == pair[0] + 1), "{groups} groups: {indexes:?}");
+    }
 }

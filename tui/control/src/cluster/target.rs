@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Files},
-    client::{Client, Credentials, Keys},
+    client::{Client, Credentials, Keys, SessionPool},
     cluster::{ClusterFile, NodeEntry, check_address},
     ids::GroupId,
     plain::plain,
@@ -52,6 +52,8 @@ pub struct Target {
     pub ignores_environment: bool,
     /// It is set if nothing named a cluster, so that this is the one that is installed on this machine.
     pub fallback: Option<Fallback>,
+    /// The sessions of earlier submits. With one, the first entry that a leader appends for a submit is the job itself.
+    pub sessions: SessionPool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -300,6 +302,7 @@ impl Target {
             group: None,
             ignores_environment: false,
             fallback: None,
+            sessions: SessionPool::default(),
         }
     }
 
@@ -327,6 +330,7 @@ impl Target {
             group: None,
             ignores_environment: false,
             fallback: None,
+            sessions: SessionPool::default(),
         })
     }
 
