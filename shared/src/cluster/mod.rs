@@ -117,7 +117,7 @@ pub struct ClusterFile {
     /// Without TLS, further names that the header `Host` may have, such as that of a proxy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub http_hosts: Vec<String>,
-    /// Encrypts all connections, and accepts only callers with a certificate.
+    /// Encrypts all connections, and accepts only callers with a certificate or a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSettings>,
     #[serde(default, skip_serializing_if = "is_default")]
