@@ -158,10 +158,17 @@ def trial_of(reference, folder, cleanup, *worker):
     return Trial(f"{node.url}?lease={LEASE}", node.client, *worker, package=folder)
 
 
+# With eventlet, a worker of 0.3.0 starts no task.
+REFERENCE_ROWS = [
+    (situation, pool, is_late, reference)
+    for situation, pool, is_late in ROWS
+    for reference in ["0.3.0", "0.4.0", "redis"]
+    if (reference, pool) != ("0.3.0", "eventlet")
+]
+
 if ALL:
 
-    @pytest.mark.parametrize("reference", ["0.3.0", "0.4.0", "redis"])
-    @pytest.mark.parametrize(("situation", "pool", "is_late"), ROWS)
+    @pytest.mark.parametrize(("situation", "pool", "is_late", "reference"), REFERENCE_ROWS)
     def test_no_reference_does_better(tmp_path, cleanup, reference, situation, pool, is_late):
         with trial_of(reference, tmp_path, cleanup, pool, is_late) as trial:
             seen = trial.play(situation)
