@@ -75,8 +75,7 @@ impl Raft {
         if is_voter || node.log.membership_index() > node.commit || !node.own_term_committed() {
             return;
         }
-        let is_whole = |voter: &&NodeId| leader.followers.get(*voter).is_some_and(|progress| !progress.is_damaged());
-        let able = membership.voters.iter().filter(is_whole);
+        let able = membership.voters.iter().filter(|voter| leader.may_hand_over(node, **voter));
         let successor = able.max_by_key(|voter| leader.followers[voter].matched()).copied();
         self.become_follower(None, Cause::Removed);
         if let Some(successor) = successor {

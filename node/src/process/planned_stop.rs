@@ -95,11 +95,10 @@ async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// The voter with most of the leader's log; `None` if this node does not lead or leads alone.
+/// Of the voters that may lead, the one with most of the log; `None` if there is none, or if this node does not lead.
 fn successor(replica: &Replica) -> Option<NodeId> {
     let raft = replica.raft();
-    let is_able = |node: NodeId| raft.membership().voters.contains(&node);
-    let followers = raft.followers().filter(|(node, context)| is_able(*node) && !context.damaged);
+    let followers = raft.followers().filter(|(node, _)| raft.may_lead(*node));
     let best = followers.max_by_key(|(_, context)| context.matched).map(|(node, _)| node);
     best.filter(|_| raft.role() == RoleKind::Leader)
 }

@@ -26,6 +26,7 @@ mod founding;
 mod grants;
 mod groups;
 mod handlers;
+mod handover;
 mod http;
 mod journal;
 pub(crate) mod json;

@@ -33,7 +33,7 @@ async fn begin_job(cluster: &Cluster) -> (u64, u32) {
     (id, wait_for("the program", WITHIN, pid).await)
 }
 
-fn terminate(pid: u32) {
+pub(super) fn terminate(pid: u32) {
     kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::TERM).unwrap();
 }
 

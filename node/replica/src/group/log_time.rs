@@ -243,7 +243,7 @@ impl LogTime {
         let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
         let able = raft.followers().filter(|(node, view)| {
             let is_heard = view.heard_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
-            raft.membership().voters.contains(node) && is_heard && !view.damaged && self.shows(*node, right)
+            raft.may_lead(*node) && is_heard && self.shows(*node, right)
         });
         let (successor, _) = able.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
         self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;
