@@ -112,7 +112,7 @@ impl Query {
     pub fn to_logged(&self) -> String {
         let mut query = self.clone();
         for term in &mut query.terms {
-            if let Test::Text(TextField::Payload, text) = &mut term.test {
+            if let Test::Text(TextField::Payload | TextField::RowOrPayload, text) = &mut term.test {
                 *text = "(hidden)".into();
             }
         }

@@ -131,3 +131,9 @@ proptest! {
         prop_assert!(query.may_find_in(&payload) && query.matches_payload(&JOB, &payload));
     }
 }
+
+#[test]
+fn a_logged_query_has_no_text_that_searches_payloads() {
+    let logged = "queue:mail payload:secret1 secret2".parse::<Query>().unwrap().to_logged();
+    assert!(logged.contains("queue:mail") && !logged.contains("secret"), "{logged}");
+}
