@@ -280,20 +280,27 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
         )
         .into());
     }
-    if let Some(status) = view.statuses().find(|status| status.second_copy) {
-        let name = view.name_of(status.node);
-        return Err(
-            format!("{name} has a second copy of the cluster, and has halted: give it an empty directory").into()
-        );
-    }
-    let mut peers = view.statuses().flat_map(|status| &status.peers);
-    match peers.find(|peer| peer.differs_at > 0) {
-        Some(peer) => {
-            let (node, index) = (view.name_of(peer.node), peer.differs_at);
-            Err(format!("{node} has another state than its leader as of entry {index}").into())
-        }
+    match conflicting_replica(&view) {
+        Some(conflict) => Err(conflict.into()),
         None => Ok(()),
     }
+}
+
+/// Describes a replica, of any group, whose data contradicts that of the others.
+fn conflicting_replica(view: &View) -> Option<String> {
+    if let Some(status) = view.statuses().find(|status| status.second_copy) {
+        let name = view.name_of(status.node);
+        return Some(format!("{name} has a second copy of the cluster, and has halted: give it an empty directory"));
+    }
+    if let Some(peer) = view.statuses().flat_map(|status| &status.peers).find(|peer| peer.differs_at > 0) {
+        let (node, index) = (view.name_of(peer.node), peer.differs_at);
+        return Some(format!("{node} has another state than its leader as of entry {index}"));
+    }
+    // The fields above describe one group. The others appear only among the problems.
+    let findings = view.findings(None);
+    let mut all = findings.iter().chain(findings.iter().flat_map(|finding| &finding.effects));
+    let finding = all.find(|finding| matches!(finding.kind, Kind::SecondCopy | Kind::Diverged))?;
+    Some(format!("{}: {}", finding.node, finding.detail))
 }
 
 #[cfg(test)]

@@ -284,3 +284,16 @@ fn a_cluster_that_cannot_commit_is_an_outage() {
         assert_eq!(outage([leader(), second, None]).unwrap(), "no quorum: nothing can be committed");
     }
 }
+
+#[test]
+fn conflicting_data_in_another_group_is_a_failure() {
+    let with = |problems| {
+        let leader = NodeStatus { problems, ..status(1, Role::Leader, 4, 1) };
+        view([Some(leader), Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))])
+    };
+    assert_eq!(conflicting_replica(&with(Vec::new())), None);
+    for kind in [Kind::SecondCopy, Kind::Diverged] {
+        let conflict = conflicting_replica(&with(vec![kind.problem(2, "in group 3")]));
+        assert_eq!(conflict.as_deref(), Some("n2: in group 3"));
+    }
+}
