@@ -184,7 +184,7 @@ async fn later_submits_append_only_their_job() {
     for groups in [1, 3] {
         let cluster = Cluster::with_options(&format!("--nodes 1 --groups {groups}"));
         let target = Target::of_addresses(&[cluster.file.nodes[0].api.to_string()]).unwrap();
-        let job = NewJob { handler: "unknown".into(), queue: "unserved".into(), ..NewJob::default() };
+        let job = NewJob { handler: "echo".into(), delay_ms: 3_600_000, ..NewJob::default() };
         let mut indexes = Vec::new();
         for _ in 0..10 {
             indexes.push(submission::with_retries(&target.clone(), job.clone()).await.unwrap().index);
