@@ -152,11 +152,12 @@ def sends_another_each_run(self, task_id):
 
 
 @app.task(bind=True)
-def sends_in_eager_call(self):
-    if self.request.is_eager:
+def sends_in_eager_call(self, is_inner=False):
+    # Celery 5.3 does not set `request.is_eager` when a task applies itself.
+    if is_inner:
         add.apply_async((1, 1), task_id="of-eager-call")
         return
-    self.apply(throw=True)
+    self.apply((True,), throw=True)
     if not self.request.delivery_info["redelivered"]:
         raise Reject("again", requeue=True)
 
