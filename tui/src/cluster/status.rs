@@ -293,7 +293,8 @@ fn conflicting_replica(view: &View) -> Option<String> {
         return Some(format!("{name} has a second copy of the cluster, and has halted: give it an empty directory"));
     }
     if let Some(peer) = view.statuses().flat_map(|status| &status.peers).find(|peer| peer.differs_at > 0) {
-        let (node, index) = (view.name_of(peer.node), peer.differs_at);
+        let node = view.name_of(peer.node);
+        let index = peer.differs_at;
         return Some(format!("{node} has another state than its leader as of entry {index}"));
     }
     // The fields above describe one group. The others appear only among the problems.
