@@ -163,6 +163,10 @@ class Site(Cluster):
     def assert_runs_a_job(self):
         assert "hello" in self.run("submit", "echo", "hello", "--wait")
 
+    def make_leader(self, name):
+        if self.leader() != name:
+            self.run("transfer", name)
+
     def start_named(self, hosts=HOSTS, **settings):
         """Three nodes on 127.0.0.11 and on. Returns their name server."""
         names = self.serve(NameServer({host: [f"127.0.0.1{n}"] for n, host in enumerate(hosts, 1)}))
@@ -265,7 +269,7 @@ def test_a_silent_address_of_a_name_is_passed_over(site, cleanup):
 
 def test_a_client_that_knows_only_the_service_or_a_load_balancer_reaches_the_leader(site):
     names = site.start_named()
-    site.run("transfer", "n3")
+    site.make_leader("n3")
     site.serve(Balancer(("127.0.0.20", 7101), [(f"127.0.0.1{n}", 7101) for n in (1, 2, 3)]))
     names.names = {"service": [f"127.0.0.1{n}" for n in (1, 2, 3)], "balancer": ["127.0.0.20"]}
     for name in names.names:
@@ -277,7 +281,7 @@ def test_a_client_that_knows_only_the_service_or_a_load_balancer_reaches_the_lea
 
 def test_a_load_balancer_works_without_tls(site):
     names = site.start_named(head="")
-    site.run("transfer", "n3")
+    site.make_leader("n3")
     site.serve(Balancer(("127.0.0.20", 7101), [(f"127.0.0.1{n}", 7101) for n in (1, 2, 3)]))
     names.names, site.target = {}, ["--connect", "127.0.0.20:7101"]
     site.assert_runs_a_job()
