@@ -130,6 +130,20 @@ fn a_leader_in_an_old_term_or_without_a_majority_is_stale() {
 }
 
 #[test]
+fn a_leader_is_stale_only_once_candidates_have_taken_its_majority() {
+    let candidate = |id| wire::NodeStatus { role: wire::Role::Candidate.into(), term: 8, leader: 0, ..status(id) };
+    let mut console = TestConsole::healthy();
+    for id in [5, 4] {
+        console.status(candidate(id));
+        let screen = console.draw(120, 40);
+        assert!(screen.contains("leader n2 T7") && !screen.contains("STALE"), "{screen}");
+    }
+    console.status(candidate(3));
+    let screen = console.draw(120, 40);
+    assert!(screen.contains("NO LEADER") && screen.contains("STALE"), "{screen}");
+}
+
+#[test]
 fn a_node_that_only_the_console_cannot_reach_counts_towards_the_quorum() {
     let mut console = TestConsole::healthy();
     console.lose(5);

@@ -1,7 +1,7 @@
 //! The Raft groups of a cluster, as its nodes describe them.
 //!
 //! The placement comes from the newest copy of the table. A node leads a group only if it says so itself, hears a majority, and
-//! no voter has a higher term.
+//! is in the [effective term](terms::effective).
 
 use std::fmt;
 
@@ -11,7 +11,10 @@ use raftdeck_shared::{
     wire::{GroupStatus, NodeStatus},
 };
 
-use super::quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling, stalled};
+use super::{
+    quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling, stalled},
+    terms::{self, Report},
+};
 
 /// The state of a group, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,10 +132,17 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let has_moved = moving.is_some_and(|(_, to)| newest.voters.contains(&to.0));
     let voters = if has_moved { nodes(&newest.voters) } else { replicas.clone() };
 
+    // The log says who votes. A replica that the table lists may be a learner, after the loss of its disk.
+    let voting = if newest.last == 0 { voters.clone() } else { nodes(&newest.voters) };
+    let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
+    network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
+    network.voters.current = &voting - &nodes(&newest.leaving);
+
     let is_running = |status: &NodeStatus| voters.contains(&NodeId(status.node)) && !is_frozen(status);
     let running: Vec<(NodeId, &GroupStatus)> =
         all().filter(|(status, _)| is_running(status)).map(|(status, own)| (NodeId(status.node), own)).collect();
-    let term = running.iter().map(|(_, own)| own.term).max().unwrap_or(newest.term);
+    let reports = running.iter().map(|(node, own)| Report::of_group(*node, own));
+    let term = terms::effective(&network.voters, reports).unwrap_or(newest.term);
     let leader = running.iter().find(|(node, own)| own.term == term && own.leader == node.0 && own.in_touch);
     let answers = |node: &NodeId| all().any(|(status, _)| status.node == node.0);
     let is_followed = |node: &NodeId| {
@@ -160,11 +170,6 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
     let missing = &voters - &working.map(|(node, _)| *node).collect::<Nodes>();
 
-    // The log says who votes. A replica that the table lists may be a learner, after the loss of its disk.
-    let voting = if newest.last == 0 { voters } else { nodes(&newest.voters) };
-    let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
-    network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
-    network.voters.current = &voting - &nodes(&newest.leaving);
     let is_emptied = all().any(|(status, own)| own.emptied && replicas.contains(&NodeId(status.node)));
     let state = match leader {
         _ if is_emptied && replicas.iter().all(answers) && all().all(|(_, own)| own.last == 0) => State::Lost,
@@ -255,6 +260,15 @@ mod tests {
             nodes[0].groups[0].commit_stalled_ms = 5_000;
         });
         assert_eq!(unexplained, (State::Stalled, Some(1)));
+    }
+
+    #[test]
+    fn a_leader_goes_on_until_a_candidate_has_taken_its_majority() {
+        let campaign = |node: &mut NodeStatus| {
+            node.groups[0] = GroupStatus { term: 3, leader: 0, in_touch: false, ..node.groups[0].clone() };
+        };
+        assert_eq!(after(|nodes| campaign(&mut nodes[2])), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[1..3].iter_mut().for_each(campaign)), (State::Electing, None));
     }
 
     fn empty(node: &mut NodeStatus) {

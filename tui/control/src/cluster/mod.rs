@@ -13,6 +13,7 @@ pub mod ready;
 pub mod select;
 pub mod target;
 pub mod temporary;
+pub mod terms;
 pub mod view;
 
 pub use self::{

@@ -2,13 +2,14 @@
 //!
 //! - A node that the console cannot reach still counts as up while another node hears it.
 //! - A link counts as broken when either end reports it.
-//! - A leader is *stale* when a higher term is known, when it cannot reach a majority, or while it is frozen.
+//! - A leader is *stale* when a higher term is effective, when it cannot reach a majority, or while it is frozen.
 
 use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::{
     groups::{Group, stalled_ms},
     quorum::{Network, Nodes, Voters, broken_links, hears, is_frozen, is_refilling},
+    terms::{self, Report},
 };
 use raftdeck_shared::{
     ids::{NodeId, Term},
@@ -28,7 +29,7 @@ pub struct Overview {
     /// The commit index stands still, although entries are pending or there is no leader.
     pub is_stalled: bool,
     pub stale: BTreeSet<Slot>,
-    /// The highest term of the live nodes; if none is live, the highest that is known.
+    /// That of the leader, or else the highest of the live nodes; if none is live, the highest that is known.
     pub term: Term,
     /// Of a partition, the largest first.
     pub sides: Vec<Nodes>,
@@ -43,8 +44,11 @@ impl Overview {
     pub fn of(nodes: &[Node], groups: Vec<Group>, jobs: QueueStatus) -> Overview {
         let live = nodes.iter().filter_map(Node::live_status);
         let known = || nodes.iter().filter_map(Node::last_status);
-        let live_term = nodes.iter().filter_map(Node::live_status).map(|status| status.term).max();
         let leader = leader(nodes);
+        let live_term = match leader {
+            Some(_) => effective_term(nodes),
+            None => live.clone().map(|status| status.term).max(),
+        };
         let network = Network::of_group(voters(nodes), live.clone().map(|status| &**status));
         Overview {
             is_stalled: stalled_ms(&network.voters, live.map(|status| &**status)).is_some(),
@@ -74,9 +78,14 @@ pub fn leader(nodes: &[Node]) -> Option<Slot> {
     claims(nodes).find(|(_, leads)| *leads).map(|(slot, _)| slot).or_else(|| unreachable_leader(nodes))
 }
 
+fn effective_term(nodes: &[Node]) -> Option<u64> {
+    terms::effective(&voters(nodes), nodes.iter().filter_map(Node::live_status).map(|status| Report::of_status(status)))
+}
+
 /// A leader that only this console cannot reach: a majority goes on hearing it.
 fn unreachable_leader(nodes: &[Node]) -> Option<Slot> {
-    let newest = nodes.iter().filter_map(Node::live_status).max_by_key(|status| status.term)?;
+    let term = effective_term(nodes)?;
+    let newest = nodes.iter().filter_map(Node::live_status).find(|status| status.term == term && status.leader != 0)?;
     let at = nodes.iter().position(|node| node.id == Some(NodeId(newest.leader)) && node.live_status().is_none())?;
     let reported_ms = |node: &Node| node.status.as_ref().map(|(_, time)| time.run_ms);
     let informed_from_ms = reported_ms(&nodes[at]).map(|ms| ms + REPORTS_APART_MS);
@@ -94,10 +103,10 @@ pub fn most_applied(nodes: &[Node], leader: Option<Slot>) -> Option<&Status> {
     leader.or_else(|| nodes.iter().filter_map(Node::last_status).max_by_key(|status| status.applied))
 }
 
-/// The live nodes that claim to lead, each with whether it does: no term is newer, and it reaches a majority.
+/// The live nodes that claim to lead, each with whether it does: its term is effective, and it reaches a majority.
 fn claims(nodes: &[Node]) -> impl Iterator<Item = (Slot, bool)> {
     let live = || nodes.iter().enumerate().filter_map(|(at, node)| Some((Slot(at), node.live_status()?)));
-    let term = live().map(|(_, status)| status.term).max().unwrap_or_default();
+    let term = effective_term(nodes).unwrap_or_default();
     live().filter(|(_, status)| status.role() == Role::Leader).map(move |(slot, status)| {
         let leads = status.term == term
             && !is_frozen(status)
