@@ -117,3 +117,9 @@ fn enter_leads_to_the_object_of_a_problem() {
     let stuck = follow(of_queue(Kind::JobStuck, "stuck"));
     assert_eq!(stuck.model.filter().unwrap().text, "state:running queue:default handler:send_mail");
 }
+
+#[test]
+fn a_hanging_disk_explains_that_its_node_has_no_leader() {
+    let console = reporting(vec![problem(Kind::CutOff, 3, "cut off"), problem(Kind::SlowDisk, 3, "disk hangs")]);
+    assert_eq!(outline(&console), ["n3 slow_disk +1"]);
+}

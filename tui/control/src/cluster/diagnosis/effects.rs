@@ -64,7 +64,8 @@ pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
     let is_slow = matches!(cause.kind, Kind::SlowDisk | Kind::SlowLink | Kind::Cause(ProblemCause::TooFar));
     let has_bad_disk = matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::Resyncing | Kind::SecondCopy);
     match effect.kind {
-        Kind::CutOff | Kind::OlderRelease => is_same_object && (is_absent || cause.kind == Kind::SecondCopy),
+        Kind::CutOff => is_same_object && (is_absent || matches!(cause.kind, Kind::SecondCopy | Kind::SlowDisk)),
+        Kind::OlderRelease => is_same_object && (is_absent || cause.kind == Kind::SecondCopy),
         Kind::Silent => is_same_object && cause.kind == Kind::SlowDisk,
         Kind::QuorumAtRisk => {
             is_same_object
