@@ -96,6 +96,24 @@ def test_a_worker_runs_the_handlers_of_its_own_file(own_cluster: Cluster) -> Non
     assert worker.wait(TIMEOUT) == 0
 
 
+@pytest.mark.parametrize("has_token", [False, True])
+def test_a_worker_follows_a_new_authority(own_cluster: Cluster, has_token: bool) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--tls")
+    cluster.run("cert", "client", "worker", "--role", "worker")
+    cluster.run("user", "set", "worker", "--role", "worker")
+    token = cluster.run("token", "create", "worker") if has_token else ""
+    words = ["worker", "--cluster", cluster.folder / "cluster.toml", "--data", cluster.folder / "w", "--label", "gpu"]
+    cluster.spawn("w", words, wrapper=["env", f"RAFTDECK_TOKEN={token}"])
+    until(lambda: cluster.json("workers")["workers"])
+    cluster.run("down")
+    cluster.run("cert", "ca", "--replace")
+    cluster.run("cert", "renew")
+    cluster.children["w"].send_signal(signal.SIGHUP)
+    cluster.up()
+    cluster.run("submit", "echo", "--needs", "gpu")
+    until(lambda: cluster.json("job", "1")["state"] == "completed")
+
+
 @on_linux
 def test_a_node_feeds_the_watchdog_and_ends_with_its_terminal(own_cluster: Cluster) -> None:
     cluster = own_cluster.up("--nodes", "1")

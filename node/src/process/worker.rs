@@ -98,15 +98,14 @@ impl Worker {
         let files = match (&self.cert, &file.tls, token) {
             (Some(certificate), _, _) => Files::beside(certificate),
             (None, Some(tls), Some(token)) => {
-                return Credentials::with_token(&tls.certificates.join(AUTHORITIES), token.trim());
+                let authorities = tls.certificates.join(AUTHORITIES);
+                return keep_renewed(move || Credentials::with_token(&authorities, token.trim()), reloads);
             }
             (None, Some(tls), None) => Files::of_client(&tls.certificates, "worker"),
             (None, None, Some(_)) => return Err("RAFTDECK_TOKEN needs a cluster file with [tls]".into()),
             (None, None, None) => return Ok(Credentials::None),
         };
-        let credentials = Credentials::new(&Certificate::load(&files)?);
-        tokio::spawn(renew(credentials.clone(), files, reloads));
-        Ok(credentials)
+        keep_renewed(move || Ok(Credentials::new(&Certificate::load(&files)?)), reloads)
     }
 }
 
@@ -140,16 +139,23 @@ fn lock(data: &Path, name: &str) -> anyhow::Result<File> {
     }
 }
 
-/// Reads the certificate again at each reload, and periodically.
-async fn renew(credentials: Credentials, files: Files, mut reloads: watch::Receiver<Arc<ClusterFile>>) {
-    while !matches!(timeout(CERTIFICATE_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
-        let files = files.clone();
-        match spawn_blocking(move || Certificate::load(&files)).await {
-            Ok(Ok(certificate)) => credentials.replace(&certificate),
-            Ok(Err(why)) => warn!("the certificate cannot be used; the old one stays: {why}"),
-            Err(_) => return,
+/// Loads credentials, and reads their files again at each reload, and periodically.
+fn keep_renewed(
+    load: impl Fn() -> Result<Credentials, String> + Clone + Send + 'static,
+    mut reloads: watch::Receiver<Arc<ClusterFile>>,
+) -> Result<Credentials, String> {
+    let credentials = load()?;
+    let in_use = credentials.clone();
+    tokio::spawn(async move {
+        while !matches!(timeout(CERTIFICATE_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
+            match spawn_blocking(load.clone()).await {
+                Ok(Ok(new)) => in_use.replace_tls(&new),
+                Ok(Err(why)) => warn!("the certificate cannot be used; the old one stays: {why}"),
+                Err(_) => return,
+            }
         }
-    }
+    });
+    Ok(credentials)
 }
 
 async fn log_unavailable(mut unavailable: watch::Receiver<Unavailable>) {

@@ -96,8 +96,14 @@ impl Credentials {
 
     /// Uses another certificate from the next connection on.
     pub fn replace(&self, certificate: &Certificate) {
-        if let Credentials::Tls { current, .. } = self {
-            *current.write().expect("no holder panics") = config_for(certificate);
+        self.replace_tls(&Credentials::new(certificate));
+    }
+
+    /// Uses the authorities and the certificate of other credentials from the next connection on. A token stays.
+    pub fn replace_tls(&self, other: &Credentials) {
+        if let (Credentials::Tls { current, .. }, Credentials::Tls { current: new, .. }) = (self, other) {
+            let new = Arc::clone(&new.read().expect("no holder panics"));
+            *current.write().expect("no holder panics") = new;
         }
     }
 }
