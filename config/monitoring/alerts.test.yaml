@@ -112,3 +112,16 @@ tests:
         exp_alerts:
           - exp_labels: { job: pods, cluster: shop, cause: corrupt, severity: critical, member: n2 }
             exp_annotations: { summary: "n2: corrupt", description: "`raftdeck status` has the remedy." }
+
+  - name: a node has one alert for lost data, in whichever groups
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_server_damaged{job="pods",instance="n1"}', values: 0x20 }
+      - { series: 'raftdeck_group_damaged{job="pods",instance="n1",group="2"}', values: 1x20 }
+      - { series: 'raftdeck_group_damaged{job="pods",instance="n1",group="3"}', values: 1x20 }
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: RaftdeckDiskLostData
+        exp_alerts:
+          - exp_labels: { job: pods, instance: n1, severity: warning }
+            exp_annotations: { summary: "n1 has lost data, and has not been refilled for 10 minutes" }

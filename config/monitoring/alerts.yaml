@@ -128,7 +128,7 @@ groups:
           description: At the limit, new ones are refused. Run or cancel jobs, delete keys, or give the nodes more memory.
 
       - alert: RaftdeckDiskLostData
-        expr: raftdeck_server_damaged == 1
+        expr: raftdeck_server_damaged == 1 or max without (group) (raftdeck_group_damaged) == 1
         for: 10m
         labels: { severity: warning }
         annotations:
