@@ -42,12 +42,11 @@ impl AsEtcd {
                 keys.bytes(),
                 replica.memory_use().limit.saturating_add(keys.absent_bytes()),
                 keys.len() as u64,
-                keys.lease_count() as u64,
                 revision,
                 compacted,
             ]
         });
-        let ([bytes, memory, keys, leases, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
+        let ([bytes, memory, keys, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
         let quota = context.effective_file().keys.store_bytes().min(memory);
         let numbers = vec![
             (Gauge, "etcd_server_has_leader", "Whether the node knows a leader", (status.leader != 0).into()),
@@ -89,7 +88,6 @@ impl AsEtcd {
             (Gauge, "etcd_debugging_mvcc_watcher_total", "Watches on this node", watches as u64),
             (Gauge, "etcd_debugging_mvcc_current_revision", "The revision of the last change of a key", revision),
             (Gauge, "etcd_debugging_mvcc_compact_revision", "The revision of the last compaction", compacted),
-            (Gauge, "raftdeck_keys_leases", "Leases of keys", leases),
         ];
         let times = vec![
             (

@@ -33,7 +33,7 @@ struct Scrape {
     status: NodeStatus,
     counts: [(&'static str, &'static str, u64); 5],
     /// The name of each gauge of the keys, its help, and its value.
-    keys: [(&'static str, &'static str, f64); 3],
+    keys: [(&'static str, &'static str, f64); 4],
     fsync: Histogram,
     commit: Histogram,
     /// For each peer its name, whether it is connected, and its round trips.
@@ -93,6 +93,7 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
             ("raftdeck_keys", "Coordination keys", keys.len() as f64),
             ("raftdeck_keys_revision", "The revision of the last change of a key", keys.revision() as f64),
             ("raftdeck_keys_bytes", "The size of the keys and their history", keys.bytes() as f64),
+            ("raftdeck_keys_leases", "Leases of keys", keys.lease_count() as f64),
         ]
     });
     let (keys, counts) = (keys.await?, &context.observer.counts);
@@ -276,8 +277,12 @@ impl Scrape {
         }
         out.gauges("raftdeck_jobs", "Jobs in each state", states)?;
         out.family(MetricType::Counter, "raftdeck_job_attempts", "Attempts that ended, by their outcome", ended)?;
-        out.gauges("raftdeck_job_wait_seconds", "How long jobs waited for a worker, in the last two minutes", waits)?;
-        out.gauges("raftdeck_job_run_seconds", "How long attempts ran, in the last two minutes", runs)?;
+        out.gauges(
+            "raftdeck_job_wait_seconds",
+            "How long jobs waited for a worker, in this minute and the one before",
+            waits,
+        )?;
+        out.gauges("raftdeck_job_run_seconds", "How long attempts ran, in this minute and the one before", runs)?;
         out.gauges("raftdeck_job_oldest_waiting_seconds", "How long the oldest available job has waited", waiting)
     }
 }
