@@ -9,10 +9,11 @@ import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
 from celery_workers import Application, children, other_app
+from kombu import Exchange, Queue
 from kombu.exceptions import EncodeError
 from local_cluster import TIMEOUT, until
 from raftdeck import Client, Refused, Unknown, keys_pb2, wire
-from raftdeck.celery import broadcasts, framing, messages
+from raftdeck.celery import broadcasts, framing, messages, repeats
 from raftdeck.celery.publisher import Publisher
 from raftdeck.celery.settings import Settings
 from raftdeck.keys import Keys
@@ -182,6 +183,30 @@ def test_a_finished_task_keeps_no_key_and_is_not_sent_again(node, application, m
     monkeypatch.setattr(Publisher, "_submit", finish_before_the_reply)
     job = job_of(node.client, application().task("add", 1, 1).delay())
     assert not node.client.submit("echo", queue=job.queue, unique=job.unique_key).duplicate
+
+
+@pytest.mark.parametrize("query", ["", "deduplicate=5"])
+def test_a_second_run_keeps_its_keys_for_an_hour(application, monkeypatch, query):
+    submitted = []
+    monkeypatch.setattr(repeats, "current_sender", lambda: repeats.Sender("task", is_repeat=True))
+    monkeypatch.setattr(Publisher, "_submit", lambda _, job, timeout: submitted.append(job))
+    application(query).task("add", 1, 1).delay()
+    assert [job.unique.period_ms for job in submitted] == [3_600_000]
+
+
+def test_an_unbound_queue_gets_no_broadcasts(application):
+    exchange = Exchange("news", "fanout")
+    received = []
+    with application().app.connection() as connection:
+        queue = Queue("reader", exchange).bind(connection.default_channel)
+        with connection.Consumer(queue, callbacks=[lambda body, _: received.append(body)], no_ack=True):
+            connection.Producer().publish("first", exchange=exchange)
+            connection.drain_events(timeout=TIMEOUT)
+            queue.queue_unbind()
+            connection.Producer().publish("second", exchange=exchange)
+            with pytest.raises(TimeoutError):
+                connection.drain_events(timeout=1)
+    assert received == ["first"]
 
 
 def test_the_search_for_a_repeated_message_needs_only_the_groups_of_its_queue(node, name, monkeypatch):

@@ -83,6 +83,8 @@ class Channel(virtual.Channel):
                 self._store.call(pb.PutRequest(key=self._binding(exchange, routing_key, queue)))
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", *_: Any, **__: Any) -> None:
+        if subscription := self._transport.subscriptions.get(queue, {}).get(exchange):
+            subscription.patterns.discard(routing_key)
         self._store.call(pb.DeleteRangeRequest(key=self._binding(exchange, routing_key, queue)))
 
     def queue_purge(self, queue: str, **_: Any) -> int:
