@@ -40,7 +40,7 @@ pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
         return 0;
     }
     mistakes.iter().for_each(|mistake| eprintln!("{mistake}"));
-    if path.is_file() { 1 } else { 2 }
+    if path.is_file() && std::fs::File::open(path).is_ok() { 1 } else { 2 }
 }
 
 fn warn(warnings: &[String]) {
