@@ -68,7 +68,7 @@ static FIRST: &[Verb] = &[
     Verb::of::<groups::Groups>("groups", "List Raft groups with their leaders and replicas"),
     Verb::of::<members::Members>("members", "List cluster members and how far each has caught up"),
     Verb::of::<watch::Watch>("watch", "Stream cluster events, one per line (UTC)"),
-    Verb::of::<logs::Logs>("logs", "Show node logs, merged by time"),
+    Verb::of::<logs::Logs>("logs", "Show the logs of local nodes, merged by time"),
     Verb::of::<doctor::Doctor>(
         "doctor",
         "Diagnose problems, suggest remedies, and collect a folder for a bug report, without secrets",

@@ -31,7 +31,7 @@ pub(crate) struct Node {
     pub(crate) election_timer: ElectionTimer,
     /// When this node last heard the leader of its term; `None` if it has not, or may not rely on it any more.
     pub(crate) leader_heard_at: Option<u64>,
-    /// When there was the last sign of any leader. It decides nothing: it is only reported.
+    /// When there was the last sign of any leader. An unfit node waits from then before it campaigns.
     pub(crate) leader_seen_at: u64,
     pub(crate) transfer: Option<Transfer>,
     /// The other nodes are to campaign first, see [`Raft::let_others_campaign`](crate::Raft::let_others_campaign).

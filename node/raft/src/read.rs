@@ -5,7 +5,7 @@
 //! before it. Clocks play no part.
 //!
 //! Laws:
-//! - the leader creates tokens and rounds, and they only grow: an answer to an earlier round confirms nothing (etcd had
+//! - the leader creates tokens and rounds, and they only grow within its term: an answer to an earlier round confirms nothing (etcd had
 //!   a stale read in 2025 because a token was used twice);
 //! - a read waits until the leader has committed an entry of its own term: before that, its commit index may be behind;
 //! - a read that is not confirmed within the longest election timeout, or whose leader steps down, fails with an error.

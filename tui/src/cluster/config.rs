@@ -101,7 +101,7 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
 
 #[derive(Debug, Args)]
 pub struct Apply {
-    /// Cluster file with the new settings; one that it leaves out gets its default
+    /// Cluster file with the new settings; one that it leaves out gets its default, except `keep_finished_per`
     file: PathBuf,
     /// The settings before and after, as the question has shown them.
     #[arg(skip)]

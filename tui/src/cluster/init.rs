@@ -62,7 +62,7 @@ pub struct Init {
     /// Number of Raft groups; queues are spread over them
     #[arg(long, value_name = "G", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: u8,
-    /// Maximum round-trip time between machines; the election timeout is 4 to 8 times this
+    /// Maximum round-trip time between machines; the election timeout is 4 to 8 times this, and at least 300ms
     #[arg(long, value_name = "DURATION", default_value = "300ms", value_parser = round_trip)]
     round_trip: Duration,
     /// Add these host names to every node certificate, e.g. for a load balancer

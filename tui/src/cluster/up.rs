@@ -89,16 +89,16 @@ pub struct NewCluster {
     /// Number of nodes of a new cluster [default: 5, or as many as the backed-up cluster had]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     pub nodes: Option<u8>,
-    /// Number of Raft groups of a new cluster; queues are spread over them [default: 1]
+    /// Number of Raft groups of a new cluster; queues are spread over them [default: 1, or as in the backup]
     #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: Option<u8>,
-    /// Number of nodes that hold each group [default: 3]
+    /// With several groups, the number of nodes that hold each [default: 3, or as in the backup]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
     /// Assign the nodes to this many zones (z1, z2, ..); each group's replicas are spread over them
     #[arg(long, value_name = "Z", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     zones: Option<u8>,
-    /// Move a node's replicas after it has been unreachable for this long [default: 5m]
+    /// Move a node's replicas after it has been unreachable for this long [default: 5m, or as in the backup]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     replace_after: Option<u32>,
     /// TOML file with a `[handlers.NAME]` table for each handler

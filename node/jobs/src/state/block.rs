@@ -1,7 +1,8 @@
 //! A page of cold jobs with all that the indexes need of them, so that a start does not read their records.
 //!
 //! A block only repeats what the records say. It covers *all* live jobs with the ids of its page, and storage deletes it when one of these ids
-//! is written again. A page gets none if one of its jobs has options other than its owner, or has run.
+//! is written again. A page gets none if one of its jobs has options other than its owner, is neither available nor scheduled,
+//! or has an owner and more than two events.
 
 use std::{collections::BTreeMap, ops::Range};
 

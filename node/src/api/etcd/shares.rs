@@ -1,4 +1,4 @@
-//! Holds the keys under a user's prefixes to its share of memory. Keys have no owner, so a user without prefixes holds none.
+//! Holds the keys under a user's prefixes to its share of memory. Keys have no owner, so a user with neither prefixes nor queues holds none.
 
 use std::{
     collections::BTreeMap,

@@ -50,7 +50,7 @@ pub struct Add {
     /// Name of the node
     #[arg(value_parser = node_name)]
     node: String,
-    /// Join as a non-voting learner
+    /// Join as a non-voting learner, in a cluster with one group
     #[arg(long)]
     learner: bool,
     /// Zone of a new local node; the replicas of a group are spread over zones
