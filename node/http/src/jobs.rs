@@ -245,7 +245,7 @@ async fn cancel(call: Call, _: Nothing) -> Result<Changed, Error> {
 struct Retry {
     /// Also retry dependent jobs that were cancelled by the failure.
     dependents: Option<bool>,
-    /// Run a finished job now, ignoring its dependencies and its unique key.
+    /// Run a discarded or cancelled job now, ignoring its dependencies and its unique key.
     force: Option<bool>,
 }
 

@@ -71,7 +71,7 @@ pub struct Init {
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
     handlers: Option<PathBuf>,
-    /// Restore this backup onto the machines, with its groups, handlers and settings
+    /// Take the groups, handlers and settings from this backup, and print the commands that restore it
     #[arg(long, value_name = "BACKUP", conflicts_with = "groups")]
     from: Option<PathBuf>,
     /// Reissue the client certificates in this folder for the new cluster, with the same roles

@@ -40,7 +40,7 @@ pub(super) struct JobArgs {
     /// Hold the unique key for this long instead, at most 1d
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
     unique_for: Option<Duration>,
-    /// If a job holds the unique key: return it, reject the new job, replace it, or debounce (replace and reschedule it)
+    /// If a job holds the unique key: return it, reject the new job, or, before it starts, replace or debounce (replace and reschedule) it
     #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
     if_exists: IfExists,
     /// Start after these jobs have finished
@@ -55,7 +55,7 @@ pub(super) struct JobArgs {
     /// Start after these events, see `event`
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     after_event: Vec<String>,
-    /// Ordering key: jobs with the same queue and key run one at a time, in order
+    /// Ordering key: by default, jobs with the same queue and key run one at a time, in order
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
     /// Weight of this key for fair scheduling among the queue's keys (1 to 1000)

@@ -74,7 +74,7 @@ impl AsEtcd {
             (
                 Gauge,
                 "etcd_server_quota_backend_bytes",
-                "The size of the store, or its part of the memory budget if that is less",
+                "The size limit of the store, or what the memory budget allows if that is less",
                 quota,
             ),
             (Gauge, "etcd_mvcc_db_total_size_in_bytes", "The size of the keys and their history", bytes),

@@ -283,6 +283,10 @@ impl Scrape {
             waits,
         )?;
         out.gauges("raftdeck_job_run_seconds", "How long attempts ran, in this minute and the one before", runs)?;
-        out.gauges("raftdeck_job_oldest_waiting_seconds", "How long the oldest available job has waited", waiting)
+        out.gauges(
+            "raftdeck_job_oldest_waiting_seconds",
+            "How long the oldest of the jobs that are next in line has waited",
+            waiting,
+        )
     }
 }

@@ -127,7 +127,7 @@ pub static VERBS: &[Verb] = &[
         .on_nodes()
         .alias("pause-node"),
     Verb::live::<Timed<clock::Clock>>("clock", "Skew a node's clock").on_nodes(),
-    Verb::live::<timeout::Timeout>("timeout", "Expire a node's election timeout now, so that it starts an election"),
+    Verb::live::<timeout::Timeout>("timeout", "Expire a node's election timeout in group 1 now"),
     Verb::live::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id").on_nodes(),
 ];
 

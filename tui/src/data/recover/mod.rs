@@ -62,7 +62,7 @@ pub struct Recover {
     /// lists only this node
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Perform the recovery; without this flag, only print what would be lost
+    /// Perform the recovery instead of printing what would be lost; --merge and --to do not need it
     #[arg(long)]
     accept_data_loss: bool,
 }

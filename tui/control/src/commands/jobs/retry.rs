@@ -27,13 +27,13 @@ use crate::{
 pub struct Retry {
     #[command(flatten)]
     jobs: Selection,
-    /// Retry at most this many jobs per second
+    /// With a filter, retry at most this many jobs per second
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
     /// Also retry dependent jobs that were cancelled by the failure; each waits for its parents again
     #[arg(long)]
     dependents: bool,
-    /// Run a finished job now, ignoring its dependencies and its unique key
+    /// Run a discarded or cancelled job now, ignoring its dependencies and its unique key
     #[arg(long)]
     force: bool,
 }

@@ -46,7 +46,7 @@ use crate::{
 pub struct Remove {
     /// Name of the node
     node: String,
-    /// Remove it even if the rest would lose quorum, or if it is lost for good and no spare node can replace it yet
+    /// With one group, remove it even if the rest would lose quorum; with several, if it is lost and no node can replace it
     #[arg(long)]
     force: bool,
     /// Give up waiting after this long
