@@ -30,12 +30,13 @@ impl Report {
 }
 
 /// The term of the newest leader while a majority still follows it, or else the highest.
-pub fn effective(voters: &Voters, reports: impl Iterator<Item = Report> + Clone) -> Option<u64> {
-    let highest = reports.clone().map(|report| report.term).max();
-    let Some(newest) = reports.clone().filter(|report| report.leader != 0).max_by_key(|report| report.term) else {
+pub fn effective(voters: &Voters, reports: impl Iterator<Item = Report>) -> Option<u64> {
+    let reports = Vec::from_iter(reports);
+    let highest = reports.iter().map(|report| report.term).max();
+    let Some(newest) = reports.iter().filter(|report| report.leader != 0).max_by_key(|report| report.term) else {
         return highest;
     };
-    let follows = |voter: NodeId| match reports.clone().find(|report| report.node == voter.0) {
+    let follows = |voter: NodeId| match reports.iter().find(|report| report.node == voter.0) {
         Some(report) => report.term == newest.term && report.leader == newest.leader,
         None => voter.0 == newest.leader,
     };
