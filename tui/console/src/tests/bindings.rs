@@ -4,7 +4,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_shared::{ids::NodeId, wire};
 
 use super::{
-    fixture::{TestConsole, UNIX_MS, acts, asks, election, jobs, role, run, seen, split, status, toast},
+    fixture::{TestConsole, UNIX_MS, acts, asks, election, jobs, role, run, seen, set_link, split, status, toast},
     screens::text,
 };
 use crate::{
@@ -104,6 +104,22 @@ fn restart_explains_why_it_is_refused() {
     assert_eq!(toast(&console), "n1 is already running; `restart --rolling` restarts running nodes");
     console.lose(1);
     assert_eq!(console.keys("r"), [run(2, "restart n1")]);
+}
+
+#[test]
+fn restart_spares_an_unreachable_node_that_the_quorum_needs() {
+    let mut console = TestConsole::healthy();
+    console.model.is_local = true;
+    for id in [1, 4, 5] {
+        console.lose(id);
+    }
+    for mut raw in [status(2), status(3)] {
+        set_link(&mut raw, 4, wire::LinkState::Down);
+        set_link(&mut raw, 5, wire::LinkState::Down);
+        console.status(raw);
+    }
+    assert_eq!(console.keys("r"), []);
+    assert!(toast(&console).starts_with("n1 is already running"), "{}", toast(&console));
 }
 
 #[test]

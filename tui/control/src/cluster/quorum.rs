@@ -252,6 +252,11 @@ impl Network {
         &self.voters.all() - &self.up
     }
 
+    /// Whether there is a quorum, and it would end with a node.
+    pub fn needs(&self, node: NodeId) -> bool {
+        self.has_quorum() && !self.without(node).has_quorum()
+    }
+
     /// The same after a node has ended.
     pub fn without(&self, node: NodeId) -> Network {
         let mut after = self.clone();

@@ -57,7 +57,7 @@ impl Execute for Restart {
     /// The console restarts a single node only if that is down: a running one would be stopped without a question.
     fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
         match &self.node {
-            Some(name) if cluster.is_local && cluster.node(name)?.check_reachable().is_ok() => {
+            Some(name) if cluster.is_local && is_in_use(cluster, name)? => {
                 Err(format!("{name} is already running; `restart --rolling` restarts running nodes").into())
             }
             _ => Ok(()),
@@ -106,6 +106,13 @@ impl LivePreview for Restart {
     }
 }
 
+/// Whether a node answers, or is part of a quorum that needs it although only the other nodes reach it.
+fn is_in_use(cluster: &Cluster, name: &str) -> Result<bool, String> {
+    let node = cluster.node(name)?;
+    let mut networks = cluster.groups.iter().map(|group| &group.network).chain([&cluster.network]);
+    Ok(node.check_reachable().is_ok() || node.id.is_some_and(|id| networks.any(|network| network.needs(id))))
+}
+
 /// Returns the new pid.
 async fn restart(target: &Target, folder: &Folder, node: &NodeEntry) -> Result<u32, Failure> {
     ready::adopt(folder, node).await;
@@ -122,7 +129,7 @@ async fn groups_that_need(target: &Target, folder: &Folder, node: &NodeEntry) ->
         return 0;
     }
     let groups = View::gather(target).await.listing_groups().groups();
-    groups.iter().filter(|group| group.network.has_quorum() && !group.network.without(node.id).has_quorum()).count()
+    groups.iter().filter(|group| group.network.needs(node.id)).count()
 }
 
 async fn rolling(target: &Target, folder: &Folder, within: Duration) -> Result<Outcome, Failure> {
