@@ -242,3 +242,12 @@ fn invalid_input_gives_one_line_and_changes_no_member() {
     refused(&["add", down], 1, &line);
     assert_eq!(cluster.call(&["members", "--json"]).json()["members"].as_array().unwrap().len(), 1);
 }
+
+#[test]
+fn a_new_node_does_not_get_the_id_of_a_removed_one() {
+    let mut cluster = Cluster::start(3, "");
+    cluster.run("remove n3");
+    cluster.run("add extra");
+    cluster.reload();
+    assert_eq!(cluster.file.node("extra").unwrap().id.0, 4);
+}

@@ -270,7 +270,10 @@ fn add_to_file(folder: &Folder, add: &Add, members: &MembersReply, view: &View) 
     let folder = folder.change(|file| {
         let mut ids: Vec<u64> =
             file.nodes.iter().map(|n| n.id.0).chain(members.members.iter().map(|m| m.node)).collect();
-        ids.extend(view.draining()); // A removed node may still be in the placement table.
+        // A removed node may still be in the placement table, and the others may still have its address.
+        ids.extend(view.draining());
+        let known = view.statuses().flat_map(|status| &status.known);
+        ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
         let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
         let next = 1 + ids.iter().max().copied().unwrap_or_default();
         let id = own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next);
