@@ -101,13 +101,9 @@ fn options() -> impl Iterator<Item = Arg> {
 
 /// The settings that the command line or else the environment gives.
 fn given(matches: &ArgMatches) -> Vec<Given> {
-    let given = SETTINGS.into_iter().filter_map(|(option, ..)| {
-        let variable = format!("RAFTDECK_{}", option.to_uppercase().replace('-', "_"));
-        let (origin, value) = match matches.get_one::<String>(option) {
-            Some(value) => (format!("--{option}"), value.clone()),
-            None => (variable.clone(), env::var(variable).ok().filter(|value| !value.is_empty())?),
-        };
-        Some(Given { option, origin, value })
+    let given = SETTINGS.into_iter().filter_map(|(option, ..)| match matches.get_one::<String>(option) {
+        Some(value) => Some(Given { option, origin: format!("--{option}"), value: value.clone() }),
+        None => Given::from_environment(option),
     });
     given.collect()
 }

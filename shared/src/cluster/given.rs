@@ -68,6 +68,14 @@ pub struct Given {
 }
 
 impl Given {
+    /// The value that the environment has for one of [`SETTINGS`]. An empty variable counts as unset.
+    #[must_use]
+    pub fn from_environment(option: &'static str) -> Option<Given> {
+        let origin = format!("RAFTDECK_{}", option.to_uppercase().replace('-', "_"));
+        let value = std::env::var(&origin).ok().filter(|value| !value.is_empty())?;
+        Some(Given { option, origin, value })
+    }
+
     /// Its table in the cluster file, and its name there.
     fn place(&self) -> (Option<&'static str>, String) {
         let in_table = self.option.split_once('-').filter(|(table, _)| TABLES.contains(table));

@@ -75,3 +75,14 @@ async fn a_node_that_is_cut_off_says_how_long_it_has_not_heard_a_leader() {
     // Its election timer starts again several times in this time.
     cluster.node_until(follower.node, "a long silence", |status| status.heard_ms >= 5_000).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_in_a_tab_gets_the_settings_of_the_shell_that_restarts_it() {
+    let cluster = Cluster::with_options("--nodes 1");
+    cluster.run("down");
+    let Some(terminal) = Terminal::open("tab-settings", (140, 100)) else { return };
+    let program = format!("{} --dir {}", env!("CARGO_BIN_EXE_raftdeck"), cluster.path("").display());
+    terminal.run(&format!("{program} up --tabs && RAFTDECK_MEMORY_BUDGET_MB=321 {program} restart n1"));
+    terminal.until("the restart", |screen| screen.contains("n1 restarted"));
+    assert_eq!(cluster.wait_for_leader().await.memory.unwrap().budget_bytes, 321 * raftdeck_shared::wire::MB);
+}

@@ -31,7 +31,7 @@ use std::{
 use raftdeck_shared::{
     certificate::Files,
     client::Credentials,
-    cluster::{ClusterFile, NodeEntry},
+    cluster::{ClusterFile, Given, NodeEntry, SETTINGS},
     system,
 };
 
@@ -269,7 +269,13 @@ impl Folder {
 
     /// The output of a node in a tab goes to the tab, so it writes its log itself.
     fn run_in_tab(&self, node: &NodeEntry) -> Result<Run, String> {
-        let mut command = self.command(node)?;
+        // A tab has the environment of its terminal. Only settings are passed on: other variables may hold secrets.
+        let settings = SETTINGS.into_iter().filter_map(|(option, ..)| Given::from_environment(option));
+        let mut command = Vec::from_iter(settings.map(|given| format!("{}={}", given.origin, given.value)));
+        if !command.is_empty() {
+            command.insert(0, "env".to_owned());
+        }
+        command.extend(self.command(node)?);
         command.extend(["--log-file".to_owned(), self.log(node).display().to_string()]);
         let pid_file = self.home(node).join("launched");
         Ok(Run { name: node.name.clone(), dir: self.dir.clone(), command, pid_file })
