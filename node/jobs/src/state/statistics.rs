@@ -272,9 +272,12 @@ impl Jobs {
             found.insert(handler, statistics);
         }
         for (handler, since_ms) in self.ready.oldest(queue).take(limit) {
-            let statistics = found
-                .entry(handler)
-                .or_insert_with(|| HandlerStatistics { handler: handler.into(), ..Default::default() });
+            let statistics = found.entry(handler).or_insert_with(|| {
+                // A counter that fell to 0 and came back would count all earlier attempts again.
+                let ended = self.statistics.flows.get(queue).and_then(|flows| flows.get(handler));
+                let ever = ended.map(|flow| flow.ever()).unwrap_or_default();
+                HandlerStatistics { handler: handler.into(), ever, ..Default::default() }
+            });
             statistics.waiting_since_ms = Some(since_ms.min(statistics.waiting_since_ms.unwrap_or(u64::MAX)));
         }
         found.into_values().take(limit).collect()
@@ -315,6 +318,7 @@ mod tests {
         assert_eq!(log.jobs().statistics("other", log.machine.now_ms(), 9), []);
         let later = |minutes: u64| log.jobs().statistics("default", (10 + minutes) * MINUTE_MS, 9).remove(0);
         assert_eq!((later(1).completed, later(2).completed), (3, 0));
+        assert_eq!(later(2).ever, expected.ever);
     }
 
     #[test]
