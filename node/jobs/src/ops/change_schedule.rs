@@ -135,6 +135,14 @@ mod tests {
     }
 
     #[test]
+    fn a_backfill_needs_disk_space_and_a_pause_does_not() {
+        use raftdeck_machine::Operation as _;
+        let adds_data = |change| Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change }).adds_data();
+        assert!(adds_data(ScheduleChange::Backfill { from_ms: 0, until_ms: 5000 }));
+        assert!(!adds_data(ScheduleChange::Pause { note: "full".into() }));
+    }
+
+    #[test]
     fn times_during_a_pause_are_left_out_and_can_be_backfilled_once() {
         let mut log = TestLog::new();
         log.schedule(every_5s(Overlap::Skip)).unwrap();

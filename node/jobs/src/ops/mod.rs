@@ -362,7 +362,10 @@ impl Operation for Op {
 
     fn free_space_percent(&self) -> u64 {
         match self {
-            Self::Submit(_) | Self::SetSchedule(_) | Self::Retry(Retry { record: Some(_), .. }) => 100,
+            Self::Submit(_)
+            | Self::SetSchedule(_)
+            | Self::ChangeSchedule(ChangeSchedule { change: ScheduleChange::Backfill { .. }, .. })
+            | Self::Retry(Retry { record: Some(_), .. }) => 100,
             // The rest is for the results of the jobs that run already.
             Self::Claim(_) => 50,
             _ => 0,

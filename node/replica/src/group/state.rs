@@ -10,7 +10,7 @@ use raftdeck_access::{
     Users,
     audit::{self, AuditLog, Note},
 };
-use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, ScheduleChange, SubmitRefusal};
+use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal};
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
     At, Call, DecodeError, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply, Skipped,
@@ -256,9 +256,6 @@ impl State {
                 Some(with(jobs(), keys).saturating_sub(reserve))
             }
             Op::Jobs(op) if op.adds_data() => Some(with(jobs(), keys)),
-            Op::Jobs(raftdeck_jobs::Op::ChangeSchedule(change)) => {
-                matches!(change.change, ScheduleChange::Backfill { .. }).then(|| with(jobs(), keys))
-            }
             Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
                 // Celery's results must not use up the reserve of locks.
                 let results = if op.adds_to_celery() { 0 } else { self.keys.celery_use().memory_bytes.min(keys) };
