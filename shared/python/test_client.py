@@ -12,10 +12,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Client, Discard, LockLost, Refused, Worker, wire
+from raftdeck import AsyncClient, Client, Discard, LockLost, NotDone, Refused, Unknown, Worker, wire
 from raftdeck.options import NAMES
 from test_processes import FORKS
 
@@ -259,3 +260,12 @@ def test_a_copy_of_this_folder_alone_installs(tmp_path):
     program = [sys.executable, "-c", "import raftdeck.celery.backend as b; print(b.pb.__file__)"]
     found = subprocess.check_output(program, cwd=folder, env={**os.environ, "PYTHONPATH": "installed"}, text=True)
     assert Path(found.strip()) == folder.resolve() / "installed/raftdeck/keys_pb2.py"
+
+
+def test_a_delete_that_fails_halfway_does_not_say_that_nothing_was_done(client):
+    outage = NotDone("no leader")
+    with mock.patch.object(client, "call", side_effect=[outage, wire.DeleteReply(), outage]):
+        with pytest.raises(NotDone):
+            client.delete(*range(1, 1002))
+        with pytest.raises(Unknown, match="first 1000 of 1001"):
+            client.delete(*range(1, 1002))

@@ -285,7 +285,12 @@ class Client(Caller):
         """Deletes finished jobs. Returns those that have not finished, which stay."""
         unfinished: list[int] = []
         for start in range(0, len(job_ids), PAGE_MAX):
-            reply = yield self._ask(wire.DeleteRequest(ids=job_ids[start : start + PAGE_MAX]))
+            try:
+                reply = yield self._ask(wire.DeleteRequest(ids=job_ids[start : start + PAGE_MAX]))
+            except (NotDone, Refused) as error:
+                if start == 0:
+                    raise
+                raise Unknown(f"only the first {start} of {len(job_ids)} jobs were handled: {error}") from error
             unfinished += reply.unfinished
         return unfinished
 
