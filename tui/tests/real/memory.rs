@@ -1,6 +1,6 @@
 //! The memory budget of a node.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use raftdeck_shared::{
     client::{Client, ClientError, channel},
@@ -185,7 +185,7 @@ async fn a_backup_holds_no_second_copy_of_the_state() {
         }
     }
     let peak_mb = || {
-        let status = fs::read_to_string(format!("/proc/{}/status", leader.pid)).unwrap();
+        let status = std::fs::read_to_string(format!("/proc/{}/status", leader.pid)).unwrap();
         let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
         line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1000
     };

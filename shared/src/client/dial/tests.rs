@@ -1,6 +1,6 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 
 use super::*;
 
@@ -65,7 +65,7 @@ async fn a_node_is_found_at_its_last_address_when_its_name_is_gone() {
 async fn a_silent_address_does_not_keep_the_next_one_waiting() {
     let (_listener, address) = listening().await;
     let silent = SocketAddr::from(([127, 0, 0, 2], address.port()));
-    let socket = TcpSocket::new_v4().unwrap();
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(silent).unwrap();
     let (_full, mut backlog) = (socket.listen(0).unwrap(), Vec::new());
     while let Ok(stream) = timeout(Duration::from_millis(200), TcpStream::connect(silent)).await {
