@@ -109,18 +109,22 @@ fn finish(base: &Drive, script: &Script, done: usize) -> Image {
     drive.save()
 }
 
-/// Runs a script until SQLite will checkpoint a write-ahead log within the next few calls.
-fn before_checkpoint(script: &Script, wal: &str) -> (Drive, usize) {
+/// Runs a script up to a few calls before the first checkpoint into a database.
+fn before_checkpoint(script: &Script, database: &str) -> (Drive, usize) {
+    let trial = Drive::new(5);
+    let mut open = Location::Drive(&trial).open().unwrap();
+    let bytes = trial.file_bytes(database);
+    let checkpoint = script.calls.chunks(1).position(|call| {
+        assert_eq!(run(&mut open, call).0, 1);
+        trial.file_bytes(database) != bytes
+    });
+    let done = checkpoint.unwrap_or_else(|| panic!("{database} got no checkpoint")) - 3;
+
     let drive = Drive::new(5);
     let mut open = Location::Drive(&drive).open().unwrap();
-    for done in 0..script.calls.len() {
-        if drive.file_bytes(wal).is_some_and(|bytes| bytes > 994 * 4_120) {
-            drive.kill();
-            return (drive, done);
-        }
-        assert_eq!(run(&mut open, &script.calls[done..=done]).0, 1);
-    }
-    panic!("{wal} never grew so long");
+    assert_eq!(run(&mut open, &script.calls[..done]).0, done);
+    drive.kill();
+    (drive, done)
 }
 
 #[test]
@@ -142,15 +146,15 @@ fn a_crash_after_any_operation_loses_no_acknowledged_data() {
 }
 
 #[test]
-#[ignore = "fills two write-ahead logs of 4 MB, and recovers hundreds of times"]
+#[ignore = "fills two write-ahead logs, and recovers hundreds of times"]
 fn a_crash_during_a_checkpoint_loses_nothing() {
     // A few entries are enough to fill the write-ahead log.
     let script = Script::draw(3, 1_500, 2);
     for wal in ["log.db-wal", "state.db-wal"] {
-        let (base, done) = before_checkpoint(&script, wal);
+        let database = wal.trim_end_matches("-wal");
+        let (base, done) = before_checkpoint(&script, database);
         let few = Script { calls: script.calls[..done + 6].to_vec(), ..script.clone() };
         let (before, after) = (base.save(), finish(&base, &few, done));
-        let database = wal.trim_end_matches("-wal");
         assert!(before[database] != after[database], "{wal} was not checkpointed");
         let recoveries = crash_everywhere(&base, &few, done, &[Crash::NothingSurvives, Crash::Drawn, Crash::Twice], 4);
         println!("{wal}: {recoveries} recoveries");
