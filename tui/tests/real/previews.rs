@@ -75,7 +75,7 @@ fn only_a_person_is_asked() {
     terminal.run(&limit("--waiting 9"));
     shows("the limit --running 8 is removed");
     terminal.run("y");
-    shows("has these limits now: waiting 9");
+    shows("has these limits now, and no others\nwaiting 9");
 }
 
 #[test]

@@ -117,8 +117,8 @@ impl Execute for Limit {
         let what = match (reply.changed, self.none) {
             (false, true) => "has no limits".to_owned(),
             (true, true) => "has no limits any more".to_owned(),
-            (false, false) => format!("has these limits already: {now}"),
-            (true, false) => format!("has these limits now: {now}"),
+            (false, false) => format!("has these limits already\n{now}"),
+            (true, false) => format!("has these limits now, and no others\n{now}"),
         };
         Ok(Outcome::new(&json, format!("queue {} {what}", self.queue)))
     }
