@@ -135,6 +135,8 @@ async fn init_writes_a_folder_for_each_machine_from_which_its_node_starts() {
         assert_eq!(fs::metadata(certs.join(&keys[0])).unwrap().permissions().mode() & 0o777, 0o600);
         let mut command = Command::new(node_program());
         command.args(["--cluster", &format!("{name}/cluster.toml"), "--node", name, "--data", &format!("{name}/data")]);
+        // The port that `init` has chosen for metrics may belong to another test.
+        command.args(["--metrics", &cluster.ports.metrics(u16::try_from(place).unwrap() + 1).to_string()]);
         command.current_dir(cluster.path("new/machines"));
         cluster.spawn_as(place, &mut command);
     }
