@@ -35,7 +35,7 @@ OLD_PAGES = {
 OWN_PROGRAMS = ("report.sh", "scheduler.sh", "server")
 
 JOB_ID = re.compile(
-    r"(raftdeck (?:--dir \S+ )?(?:job|retry|cancel|suspend|unsuspend|terminate) |--after |/v1/jobs/)(\d+)\b"
+    r"(raftdeck (?:--dir \S+ )?(?:job|retry|cancel|suspend|unsuspend|terminate) |--after |/v1/jobs/|\^job )(\d+)\b"
 )
 
 # What a reader does without a command for it in the page: a pattern, and its replacement.
@@ -62,8 +62,9 @@ def commands_of(release, page):
 
 
 def with_groups(commands, count):
-    """Gives new clusters several groups. The id of a job then begins with the group of the default queue."""
-    first_id = routing.of_queues(["default"], count).pop() * routing.IDS_PER_GROUP
+    """Gives new clusters several groups. The id of a job then begins with the group of the page's queue."""
+    of_program = re.search(r'queue="(\w+)"', "\n".join(commands))
+    first_id = routing.of_queues([of_program[1] if of_program else "default"], count).pop() * routing.IDS_PER_GROUP
     if any("raftdeck up" in command and "--groups" in command for command in commands):
         return commands
     commands = [re.sub(r"raftdeck up (?=--nodes|--http)", rf"\g<0>--groups {count} ", line) for line in commands]
