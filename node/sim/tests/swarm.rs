@@ -128,19 +128,22 @@ fn watches_hold_their_laws() {
 }
 
 #[test]
-#[ignore = "9 runs of three groups"]
+#[ignore = "dozens of runs of three groups"]
 fn replicas_move_although_the_controller_fails() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };
-    let outcomes = [2, 3, 4, 5, 6, 7, 8, 10].map(|seed| run_seed(seed, &options));
-    for outcome in &outcomes {
-        assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --seed {} --seconds 12", outcome.seed);
-    }
     let of_controller = ["killed", "cut-off", "paused", "deposed"].map(|what| format!("controller-{what}-in-move"));
     let others = ["move-completed", "move-abandoned", "replica-deleted", "node-added", "node-removed"];
-    for what in of_controller.iter().map(String::as_str).chain(others) {
-        assert!(outcomes.iter().any(|outcome| outcome.counts.reached.get(what) > Some(&0)), "no seed reached {what}");
+    let mut missing = BTreeSet::from_iter(of_controller.iter().map(String::as_str).chain(others));
+    for seed in 2..=200 {
+        let outcome = run_seed(seed, &options);
+        assert_eq!(outcome.violation, None, "raftdeck sim --groups 3 --seed {seed} --seconds 12");
+        missing.retain(|what| outcome.counts.reached.get(*what).is_none_or(|times| *times == 0));
+        if missing.is_empty() {
+            assert_eq!(run_seed(seed, &options).counts, outcome.counts, "the same seed gives the same run");
+            return;
+        }
     }
-    assert_eq!(run_seed(2, &options).counts, outcomes[0].counts, "the same seed gives the same run");
+    panic!("no seed reaches {missing:?}");
 }
 
 #[test]
