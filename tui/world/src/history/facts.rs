@@ -5,7 +5,7 @@
 //! when it came. A moment of the past is the facts that are not after it, and nothing else.
 //!
 //! To go to a moment, the last checkpoint before it is taken, and the facts from there. The history of a running cluster is
-//! bounded: when it is full it is [thinned](super::thinning), and old facts go in whole stretches from checkpoint to checkpoint.
+//! bounded: when it is full it is thinned, and old facts go in whole stretches from checkpoint to checkpoint.
 //! That of a recording is whole.
 //!
 //! Laws:
