@@ -116,6 +116,10 @@ pub struct Client {
     origin: Option<Arc<wire::Origin>>,
 }
 
+// Released programs may use a client or a job inside `catch_unwind`. Their panic ends a call as dropping its future does.
+impl std::panic::UnwindSafe for Client {}
+impl std::panic::RefUnwindSafe for Client {}
+
 impl Client {
     /// Creates a client of the cluster whose api listeners are at these addresses (`HOST:PORT`), without TLS. Connects when
     /// first used.

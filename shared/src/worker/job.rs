@@ -59,6 +59,9 @@ struct Shared {
     unsent: Mutex<Progress>,
 }
 
+// Released handlers may use their job inside `catch_unwind`.
+const _: fn(&Job) -> &dyn std::panic::UnwindSafe = |job| job;
+
 impl Deref for Job {
     type Target = wire::ClaimedJob;
 
