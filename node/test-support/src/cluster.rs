@@ -225,12 +225,10 @@ impl Cluster {
         output.out
     }
 
-    /// Runs a command line again and again until it succeeds with a text in its output, and returns that output.
+    /// Runs a command line again and again until its output has a text, and returns that output.
     pub async fn until(&self, line: &str, text: &str) -> String {
         let what = format!("{text:?} from `{line}`");
-        let words = Vec::from_iter(line.split(' '));
-        let look = async || wanted(self.call(&words), |output| output.code == 0 && output.out.contains(text));
-        wait_for(&what, WITHIN, look).await.out
+        wait_for(&what, WITHIN, async || wanted(self.run(line), |out| out.contains(text))).await
     }
 
     /// Runs a command.

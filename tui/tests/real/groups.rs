@@ -107,7 +107,13 @@ async fn nodes_are_added_drained_and_removed() {
 
     // No spare node is left.
     cluster.run("kill n4 --hard");
-    cluster.until("status", "group 3: degraded, n4 missing").await;
+    // `status` fails until the groups that n4 has led have elected others.
+    wait_for("degraded groups", WITHIN, async || {
+        wanted(cluster.call(&["status"]), |status| {
+            status.code == 0 && status.out.contains("group 3: degraded, n4 missing")
+        })
+    })
+    .await;
     refuses(&cluster, "remove n4", 1, "use --force if it is lost for good");
     assert!(cluster.run("remove n4 --force").contains("4 groups will lack a replica"));
     cluster.run("down");
