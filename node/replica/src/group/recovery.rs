@@ -8,7 +8,7 @@
 
 use raftdeck_access::Users;
 use raftdeck_machine::{Call, Feature};
-use raftdeck_placement::{ConfigChange, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
+use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
 use raftdeck_shared::cluster::ClusterSettings;
 use raftdeck_shared::identity::Role;
@@ -41,6 +41,9 @@ pub struct Order {
     pub unchecked_user: Option<String>,
     /// The cluster-wide settings in the file of the node.
     pub file_settings: Option<ClusterSettings>,
+    /// The group's row in the node's table. The new generation begins with it, because a restart can take that table back to
+    /// before the recovery, and the steward would then complete a move that the recovery has cancelled.
+    pub row: Option<Group>,
 }
 
 impl Order {
@@ -100,6 +103,9 @@ impl Order {
             checked = checked.and(placement.clone().apply(&ops[1]));
         }
         checked.map_err(|why| Refused::NotNow(why.to_string()))?;
+        if group != GroupId::FIRST {
+            ops.extend(self.row.clone().map(Op::Follow));
+        }
         ops.extend(self.file_settings.as_ref().and_then(|file| settings_kept(placement, file)));
         apply(machine, ops);
         let steps = u64::from(generation - before);
@@ -183,4 +189,36 @@ fn generation(index: u64) -> u32 {
 fn apply(machine: &mut Machine, ops: Vec<Op>) {
     let calls = ops.into_iter().map(Call::of).collect();
     let _ = machine.apply(machine.applied() + 1, &Command { stamp_ms: 0, elapsed_ms: None, calls });
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_placement::{Epoch, Move};
+    use raftdeck_raft::NodeId;
+
+    use super::*;
+    use crate::storage::new_machine;
+
+    #[test]
+    fn a_recovered_group_no_longer_follows_the_move_that_was_under_way() {
+        let group = GroupId(2);
+        let node = NodeId(1);
+        let replicas = [1, 2, 3].map(NodeId).into();
+        let row = Group { replicas, leader: node, moving: None, is_pinned: false, epoch: Epoch(2) };
+        let moving = Some(Move { from: node, to: NodeId(4), abandoned: false });
+        let mut machine = new_machine(group);
+        apply(&mut machine, vec![Op::Follow(Group { moving, epoch: Epoch(1), ..row.clone() })]);
+
+        let order = Order {
+            recovery: Recovery { group, node, generation: 1, silent: [].into() },
+            source: Source::Replica,
+            unix_ms: 1,
+            is_trial: false,
+            unchecked_user: None,
+            file_settings: None,
+            row: Some(row.clone()),
+        };
+        order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
+        assert_eq!(machine.service().placement.followed(), Some(&row));
+    }
 }

@@ -184,6 +184,7 @@ mod tests {
             is_trial: false,
             unchecked_user: None,
             file_settings: None,
+            row: None,
         };
         assert_eq!(cluster.recover(&order, &Lineage::default()), Ok(true));
         assert_eq!(jobs(&cluster), 1);

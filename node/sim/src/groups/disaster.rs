@@ -76,8 +76,9 @@ impl Rescue {
                     (case.led_ms, case.generation) = (now_ms, case.generation + 1);
                 }
             }
-            let Some(order) = &case.order else { continue };
+            let Some(order) = &mut case.order else { continue };
             let node = order.recovery.node;
+            order.row = nodes.first().stored_table(node).map(|table| table.groups()[&order.recovery.group].clone());
             let lineage =
                 nodes.first().replica(node).map(|first| first.machine().service().placement.lineage().clone());
             if nodes.groups[at].recover(order, &lineage.unwrap_or_default())? {
@@ -132,5 +133,6 @@ fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Res
         is_trial: false,
         unchecked_user: None,
         file_settings: None,
+        row: None,
     }))
 }

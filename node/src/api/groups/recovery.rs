@@ -43,11 +43,12 @@ impl GroupsService {
         };
         let handle = &self.context.handles[recovery.group.position()];
         let lineage = self.context.standing.borrow().lineage.clone();
+        let row = self.context.table.borrow().as_ref().and_then(|table| table.groups().get(&recovery.group).cloned());
         let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
         let unchecked_user = if has_users { None } else { caller.principal.user().map(ToString::to_string) };
         let file_settings = Some(self.context.config.borrow().file_settings());
         let order =
-            Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial, unchecked_user, file_settings };
+            Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial, unchecked_user, file_settings, row };
         let kept = handle.recover(order, lineage).await;
         let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
         let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
