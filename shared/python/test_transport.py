@@ -43,10 +43,14 @@ PATCHES = ["from gevent import monkey; monkey.patch_all()", "import eventlet; ev
 
 
 class Tunnel(socketserver.StreamRequestHandler):
-    """A proxy that leads to the node of its server, whatever its caller names."""
+    """A proxy that leads to the node of its server."""
 
     def handle(self):
-        self.server.heads.append(b"".join(iter(self.rfile.readline, b"\r\n")))
+        head = b"".join(iter(self.rfile.readline, b"\r\n"))
+        # The environment applies to all threads, also to the last call of a worker that an earlier test has stopped.
+        if sockets.host_and_port(head.split()[1].decode()) != self.server.node:
+            return
+        self.server.heads.append(head)
         with socket.create_connection(self.server.node) as node:
             self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
             other = {node: self.request, self.request: node}
