@@ -152,6 +152,26 @@ def test_a_cancel_stops_a_task_during_a_warm_shutdown(node, application):
     assert result.state == "REVOKED"
 
 
+@pytest.mark.parametrize("end", [wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED])
+def test_a_task_that_starts_as_a_warm_shutdown_begins_ends_its_job(node, application, end):
+    own = application("lease=4", continue_pool_at_shutdown=True)
+    worker = own.start()
+    node.client.wait(job_of(node.client, own.task("add", 1, 2).delay()).id, TIMEOUT)
+    (process,) = children(worker, is_keeper=False)
+    os.kill(process, signal.SIGSTOP)
+    job = job_of(node.client, own.task("hold").delay())
+    inspect = own.app.control.inspect(limit=1)
+    until(lambda: any(stats["pool"]["writes"]["total"] == 2 for stats in (inspect.stats() or {}).values()))
+    worker.terminate()
+    until(lambda: "hold" in own.runs())
+    if end == wire.JOB_STATE_CANCELLED:
+        node.client.terminate(job.id)
+    else:
+        own.release()
+    worker.wait(TIMEOUT)
+    assert node.client.get(job.id).state == end
+
+
 def test_a_cold_shutdown_gives_the_task_of_a_greenlet_back(application):
     own = application()
     own.task("hold").delay()

@@ -3,9 +3,10 @@
 import ctypes
 import json
 import os
+import signal
 import time
 
-from celery import Celery, Task, current_task, group, signals
+from celery import Celery, Task, bootsteps, current_task, group, signals
 from celery.exceptions import Reject
 from celery.worker.request import Request
 from kombu import Exchange, Queue
@@ -45,6 +46,17 @@ def pause_after(step):
 
 if boot_step := app.conf.get("pause_after"):
     pause_after(symbol_by_name(boot_step))
+
+
+class ContinuePool(bootsteps.StartStopStep):
+    """Continues the stopped processes of the pool once the worker's loop has ended."""
+
+    def close(self, _):
+        os.killpg(0, signal.SIGCONT)
+
+
+if app.conf.get("continue_pool_at_shutdown"):
+    app.steps["consumer"].add(ContinuePool)
 
 
 def record(name):
