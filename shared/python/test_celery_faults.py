@@ -4,6 +4,7 @@ import json
 import os
 import random
 import signal
+import time
 
 import pytest
 from celery import chord, group
@@ -13,7 +14,7 @@ from kombu import Exchange, Queue
 from kombu.exceptions import EncodeError
 from local_cluster import TIMEOUT, until
 from raftdeck import Client, Refused, Unknown, keys_pb2, wire
-from raftdeck.celery import broadcasts, framing, messages, repeats
+from raftdeck.celery import broadcasts, framing, housekeeping, messages, repeats
 from raftdeck.celery.publisher import Publisher
 from raftdeck.celery.settings import Settings
 from raftdeck.keys import Keys
@@ -152,24 +153,42 @@ def test_a_cancel_stops_a_task_during_a_warm_shutdown(node, application):
     assert result.state == "REVOKED"
 
 
-@pytest.mark.parametrize("end", [wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED])
-def test_a_task_that_starts_as_a_warm_shutdown_begins_ends_its_job(node, application, end):
-    own = application("lease=4", continue_pool_at_shutdown=True)
+def shut_down_before_start(client, own, task):
+    """Passes a task to a stopped process, and ends the worker's loop. Returns the worker, that process, and the job."""
     worker = own.start()
-    node.client.wait(job_of(node.client, own.task("add", 1, 2).delay()).id, TIMEOUT)
+    client.wait(job_of(client, own.task("add", 1, 2).delay()).id, TIMEOUT)
     (process,) = children(worker, is_keeper=False)
     os.kill(process, signal.SIGSTOP)
-    job = job_of(node.client, own.task("hold").delay())
-    inspect = own.app.control.inspect(limit=1)
-    until(lambda: any(stats["pool"]["writes"]["total"] == 2 for stats in (inspect.stats() or {}).values()))
+    job = job_of(client, task.delay())
+
+    def is_passed(stats):
+        writes = stats["pool"]["writes"]
+        return writes["total"] + writes["inqueues"]["active"] == 2
+
+    until(lambda: any(map(is_passed, (own.app.control.inspect(limit=1).stats() or {}).values())))
     worker.terminate()
-    until(lambda: "hold" in own.runs())
-    if end == wire.JOB_STATE_CANCELLED:
-        node.client.terminate(job.id)
-    else:
-        own.release()
+    until(lambda: "loop ended" in own.runs())
+    return worker, process, job
+
+
+@pytest.mark.parametrize("size", [0, 700_000], ids=["small", "larger than a pipe"])
+def test_a_task_that_starts_in_a_warm_shutdown_completes_its_job(node, application, size):
+    own = application(note_shutdown=True)
+    own.release()
+    worker, process, job = shut_down_before_start(node.client, own, own.task("hold", "x" * size))
+    os.kill(process, signal.SIGCONT)
     worker.wait(TIMEOUT)
-    assert node.client.get(job.id).state == end
+    assert node.client.get(job.id).state == wire.JOB_STATE_COMPLETED
+
+
+def test_a_task_that_starts_late_in_a_warm_shutdown_can_be_terminated(node, application):
+    own = application("lease=4", note_shutdown=True)
+    worker, process, job = shut_down_before_start(node.client, own, own.task("hold"))
+    time.sleep(2 * housekeeping.LOST_EVERY)  # The worker looks for running tasks, and finds none.
+    os.kill(process, signal.SIGCONT)
+    until(lambda: "hold" in own.runs())
+    node.client.terminate(job.id)
+    assert worker.wait(TIMEOUT) == 0
 
 
 def test_a_cold_shutdown_gives_the_task_of_a_greenlet_back(application):

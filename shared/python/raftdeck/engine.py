@@ -191,6 +191,9 @@ class Engine:
         if keeper:
             keeper.close()
 
+    def is_closed(self) -> bool:
+        return self._closed.is_set()
+
     # Claims.
 
     def _claim_forever(self, group: int, queues: list[str], generation: int, shares_slots: bool) -> None:

@@ -3,10 +3,9 @@
 import ctypes
 import json
 import os
-import signal
 import time
 
-from celery import Celery, Task, bootsteps, current_task, group, signals
+from celery import Celery, Task, current_task, group, signals
 from celery.exceptions import Reject
 from celery.worker.request import Request
 from kombu import Exchange, Queue
@@ -48,15 +47,13 @@ if boot_step := app.conf.get("pause_after"):
     pause_after(symbol_by_name(boot_step))
 
 
-class ContinuePool(bootsteps.StartStopStep):
-    """Continues the stopped processes of the pool once the worker's loop has ended."""
-
-    def close(self, _):
-        os.killpg(0, signal.SIGCONT)
+def note_shutdown():
+    with open(os.environ["RUNS"], "a") as runs:
+        runs.write("loop ended\n")
 
 
-if app.conf.get("continue_pool_at_shutdown"):
-    app.steps["consumer"].add(ContinuePool)
+if app.conf.get("note_shutdown"):
+    app.loader.on_worker_shutdown = note_shutdown
 
 
 def record(name):
@@ -126,7 +123,7 @@ def length(texts):
 
 
 @app.task
-def hold():
+def hold(padding=""):
     record("hold")
     while not os.path.exists(os.environ["RUNS"] + ".released"):
         time.sleep(0.05)

@@ -1,0 +1,29 @@
+"""Sees a task through that the pool `prefork` is passing to a process when the worker shuts down.
+
+A closed pool does not write the rest of a large task, so its process waits for ever, and the worker with it. The pool
+also discards each task whose start it has not heard of yet. Nobody would learn of its end, so it would run again.
+
+Celery has no public names for the pool's records and their writers.
+"""
+
+# mypy: disable-error-code="import-untyped"
+
+from functools import partial
+from typing import Any
+
+
+def install(task_pool: Any) -> None:
+    pool: Any = getattr(task_pool, "_pool", None)
+    if hasattr(pool, "_flush_writer"):
+        pool.close = partial(_close, pool)
+
+
+def _close(pool: Any) -> None:
+    passed = [record for record in list(pool._cache.values()) if record._write_to]
+    for record in passed:
+        record.discard = lambda: None
+        writer = record._writer()
+        # A cold shutdown runs in the handler of its signal, which may have interrupted the writer.
+        if writer in pool._active_writers and not writer.gi_running:
+            pool._flush_writer(record._write_to, writer)
+    type(pool).close(pool)
