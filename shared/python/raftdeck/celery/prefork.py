@@ -6,15 +6,18 @@ also discards each task whose start it has not heard of yet. Nobody would learn 
 Celery has no public names for the pool's records and their writers.
 """
 
-# mypy: disable-error-code="import-untyped"
-
+import selectors
+from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any
+
+ALIVE_EVERY = 0.5  # seconds
 
 
 def install(task_pool: Any) -> None:
     pool: Any = getattr(task_pool, "_pool", None)
-    if hasattr(pool, "_flush_writer"):
+    if hasattr(pool, "_active_writers"):
         pool.close = partial(_close, pool)
 
 
@@ -25,5 +28,14 @@ def _close(pool: Any) -> None:
         writer = record._writer()
         # A cold shutdown runs in the handler of its signal, which may have interrupted the writer.
         if writer in pool._active_writers and not writer.gi_running:
-            pool._flush_writer(record._write_to, writer)
+            _finish(writer, record._write_to)
     type(pool).close(pool)
+
+
+def _finish(writer: Iterator[None], process: Any) -> None:
+    """The pool's own `_flush_writer` never finds the pipe writable in Celery 5.3."""
+    with selectors.DefaultSelector() as selector, suppress(StopIteration, OSError):
+        selector.register(process.inqW_fd, selectors.EVENT_WRITE)
+        while process._is_alive():
+            if selector.select(ALIVE_EVERY):
+                next(writer)
