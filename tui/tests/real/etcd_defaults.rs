@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use raftdeck_shared::client::{Credentials, Dial};
 use raftdeck_shared::etcd::etcdserverpb::{
     AuthNameRequest, AuthPasswordRequest, AuthRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
@@ -84,7 +85,8 @@ async fn a_connection_takes_bursts_and_many_streams() {
     raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_etcd(3);
     let follower = usize::from(cluster.wait_for_leader().await.node == 1);
-    let channel = connect(&cluster, follower);
+    // The usual channel gives a ping two seconds, but its answer waits behind the burst.
+    let (channel, _) = Credentials::None.connect(&address(&cluster, follower), Dial::within(WITHIN)).await.unwrap();
     let mut leases = LeaseClient::new(channel.clone());
     leases.lease_grant(LeaseGrantRequest { id: 7, ttl: 60 }).await.unwrap();
     let renewals = leases.lease_keep_alive(stream::repeat(LeaseKeepAliveRequest { id: 7 }).take(BURST)).await.unwrap();
