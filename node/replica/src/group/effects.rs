@@ -114,7 +114,7 @@ pub enum Details {
 #[derive(Debug, Default)]
 #[must_use]
 pub struct Effects {
-    /// To be made durable, then reported as [`Input::Persisted`].
+    /// To be made durable, then reported as [`Input::Persisted`](super::Input::Persisted).
     pub write: Option<Write>,
     /// May leave now.
     pub send: Vec<Envelope>,

@@ -8,7 +8,7 @@
 //! | the payload of a job | the digest in the job's record |
 //! | the texts of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
 //! | the record of a finished job | its digest in the table `finish_order` |
-//! | the record of an unfinished job that a [copy](super::copy) has lost | its digest, which that has taken from memory |
+//! | the record of an unfinished job that a copy of the state has lost | its digest, which that has taken from memory |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
 
 use std::sync::LazyLock;
