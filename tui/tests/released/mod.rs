@@ -19,6 +19,7 @@ mod library {
     include!("0.2.0/library.rs");
     include!("0.3.0/library.rs");
     include!("0.4.0/library.rs");
+    include!("0.5.0/library.rs");
 }
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");

@@ -81,7 +81,7 @@ def fill(cluster: Cluster) -> list[str]:
     payload = cluster.folder.with_name("payload")
     payload.write_bytes(bytes(range(256)) * 20)
     cluster.run("pause", "paused")
-    cluster.run("limit", "mail", "--running", "5", "--rate", "100/1m", "--waiting", "1000")
+    cluster.run("limit", "mail", "--running", "5", "--rate", "100/1m", "--waiting", "1000", "--max-wait", "2h")
     ids = [submit(cluster, f"echo done-{queue} --queue {queue} --wait") for queue in ["mail", "video", "reports"]]
     parent = submit(cluster, "later parent --queue mail --priority 2 --timeout 1m --max-attempts 3 --batch b")
     cancelled = submit(cluster, "later cancelled --queue video")
