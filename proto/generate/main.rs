@@ -1,6 +1,8 @@
 //! `cargo proto` compiles `proto/` to the checked-in code of `shared/src/generated`, without a system protoc.
 //! `cargo proto --check` fails if that code is out of date.
 
+mod unary;
+
 use std::{
     fmt::Write as _,
     fs,
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
     let observation = "pub struct Observation {\n";
     let code = code.map(|(name, code)| (name, code.replace(observation, &format!("{observation}{LEGACY_FIELD}"))));
     let code = code.map(|(name, code)| (name, with_default_methods(code)));
+    let code = code.map(|(name, code)| (name, unary::with_shared_calls(&code)));
 
     for (name, wanted) in code.into_iter().chain([("descriptors.rs", descriptors(&set))]) {
         let file = Path::new(PROTO).join("../shared/src/generated").join(name);

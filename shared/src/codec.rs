@@ -1,11 +1,11 @@
-//! The codec of all gRPC services: that of prost, with buffers that start small.
+//! The codec of all gRPC streams: that of prost, with buffers that start small.
 //!
 //! By default, tonic allocates 8 KiB for each request and each reply. Most messages are far smaller, and large blocks take the
 //! slow path of the allocator.
 
 use std::marker::PhantomData;
 
-use bytes::Buf as _;
+use bytes::{Buf as _, Bytes};
 use prost::Message;
 use tonic::{
     Status,
@@ -20,6 +20,10 @@ const INITIAL_BYTES: usize = 512;
 /// A stream collects ready messages up to this size. It is tonic's default.
 const COLLECTED_BYTES: usize = 32 << 10;
 
+pub(crate) fn buffer_settings() -> BufferSettings {
+    BufferSettings::new(INITIAL_BYTES, COLLECTED_BYTES)
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Codec<E, D>(PhantomData<(E, D)>);
 
@@ -30,7 +34,7 @@ impl<E: Message + 'static, D: Message + Default + 'static> tonic::codec::Codec f
     type Decoder = Decoder<D>;
 
     fn encoder(&mut self) -> ProstEncoder<E> {
-        ProstEncoder::new(BufferSettings::new(INITIAL_BYTES, COLLECTED_BYTES))
+        ProstEncoder::new(buffer_settings())
     }
 
     fn decoder(&mut self) -> Decoder<D> {
@@ -39,6 +43,13 @@ impl<E: Message + 'static, D: Message + Default + 'static> tonic::codec::Codec f
 }
 
 /// Decodes a request only if it is within the limits of [`decoding`].
+pub(crate) fn decode<D: Message + Default>(encoded: Bytes) -> Result<D, Status> {
+    if encoded.len() > decoding::UNCHECKED_BYTES_MAX {
+        return decoding::decode(encoded);
+    }
+    D::decode(encoded).map_err(decoding::malformed)
+}
+
 #[derive(Debug)]
 pub(crate) struct Decoder<D>(PhantomData<D>);
 
@@ -47,13 +58,10 @@ impl<D: Message + Default> tonic::codec::Decoder for Decoder<D> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
-        if buffer.remaining() <= decoding::UNCHECKED_BYTES_MAX {
-            return D::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()));
-        }
-        decoding::decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
+        decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(INITIAL_BYTES, COLLECTED_BYTES)
+        buffer_settings()
     }
 }

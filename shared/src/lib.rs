@@ -36,6 +36,7 @@ pub mod summary;
 #[doc(hidden)]
 pub mod system;
 pub mod text_file;
+mod unary;
 pub mod version;
 pub mod wire;
 pub mod worker;

@@ -1,5 +1,7 @@
 //! Measures an encoded request, and decodes it if it is within the limits.
 
+use std::any::type_name;
+
 use bytes::Bytes;
 use prost::{
     DecodeError, Message,
@@ -34,8 +36,13 @@ struct CallNumber {
     number: u64,
 }
 
-pub(crate) fn decode<T: Message + Default>(mut encoded: Bytes) -> Result<T, Status> {
-    if let Some(shape) = SCHEMA.request::<T>() {
+pub(crate) fn decode<T: Message + Default>(encoded: Bytes) -> Result<T, Status> {
+    T::decode(within_limits(type_name::<T>(), encoded)?).map_err(malformed)
+}
+
+/// Returns what may be decoded of a message of this generated type.
+fn within_limits(type_name: &str, mut encoded: Bytes) -> Result<Bytes, Status> {
+    if let Some(shape) = SCHEMA.request(type_name) {
         let extra_bytes = if shape.name == "PeerFrame" { PEER_FACTOR * encoded.len() } else { 0 };
         match check(shape, &encoded, DECODED_BYTES_MAX + extra_bytes) {
             Err(_) if matches!(&*shape.name, "CallFrame" | "ForwardFrame") => {
@@ -46,7 +53,7 @@ pub(crate) fn decode<T: Message + Default>(mut encoded: Bytes) -> Result<T, Stat
             checked => drop(checked?),
         }
     }
-    T::decode(encoded).map_err(malformed)
+    Ok(encoded)
 }
 
 /// Replaces the calls that are too large with their refusals, so that the other calls of the stream are not lost with them.
@@ -148,6 +155,6 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Result<Encoded<'a>, Status> {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is an argument of map_err")]
-fn malformed(error: DecodeError) -> Status {
+pub(crate) fn malformed(error: DecodeError) -> Status {
     Status::internal(error.to_string())
 }

@@ -14,7 +14,7 @@ use raftdeck_types::{
     validation::{Invalid, at_most},
 };
 
-pub(crate) use self::measure::decode;
+pub(crate) use self::measure::{decode, malformed};
 use crate::calls::CALLS_MAX;
 
 /// A request up to this size takes at most a few megabytes, whatever it holds.

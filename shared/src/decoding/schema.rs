@@ -1,6 +1,6 @@
 //! What the descriptors say about the cost of each message.
 
-use std::{any::type_name, collections::HashMap, sync::LazyLock};
+use std::{collections::HashMap, sync::LazyLock};
 
 use prost::Message as _;
 use prost_types::{
@@ -60,8 +60,8 @@ impl Schema {
     }
 
     /// Finds a generated type; `None` if it is only ever a reply. Names are compared in lower case, because prost changes `KV` to `Kv`.
-    pub(super) fn request<T>(&self) -> Option<&Shape> {
-        let mut path = type_name::<T>().rsplit("::");
+    pub(super) fn request(&self, type_name: &str) -> Option<&Shape> {
+        let mut path = type_name.rsplit("::");
         let name = path.next()?.to_lowercase();
         let package = match path.next()? {
             "wire" => "raftdeck.v1",

@@ -183,19 +183,7 @@ pub mod access_client {
             &mut self,
             request: impl tonic::IntoRequest<super::UsersRequest>,
         ) -> std::result::Result<tonic::Response<super::UsersReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Access/Users");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Access", "Users"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/Users", request.into_request()).await
         }
         /// A change also applies to open connections, and ends the open streams of that user.
         pub async fn change_user(
@@ -205,22 +193,7 @@ pub mod access_client {
             tonic::Response<super::ChangeUserReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Access/ChangeUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Access", "ChangeUser"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/ChangeUser", request.into_request()).await
         }
     }
 }
@@ -322,92 +295,17 @@ pub mod access_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Access/Users" => {
-                    #[allow(non_camel_case_types)]
-                    struct UsersSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::UsersRequest>
-                    for UsersSvc<T> {
-                        type Response = super::UsersReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UsersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::users(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UsersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::users(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Access/ChangeUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ChangeUserRequest>
-                    for ChangeUserSvc<T> {
-                        type Response = super::ChangeUserReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::change_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::change_user(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -2305,40 +2203,13 @@ pub mod jobs_client {
             tonic::Response<super::OpenSessionReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/OpenSession",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "OpenSession"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/OpenSession", request.into_request()).await
         }
         pub async fn submit(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitRequest>,
         ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Submit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Submit"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Submit", request.into_request()).await
         }
         /// Submits all jobs or none. At most 1000 jobs and 4 MiB of payload. While the cluster has too many jobs, payloads or
         /// idempotency keys, submits that need room for more of them get RESOURCE_EXHAUSTED.
@@ -2349,63 +2220,21 @@ pub mod jobs_client {
             tonic::Response<super::SubmitBulkReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/SubmitBulk",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "SubmitBulk"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/SubmitBulk", request.into_request()).await
         }
         /// Leases jobs to a worker. Waits up to wait_ms until one is available.
         pub async fn claim(
             &mut self,
             request: impl tonic::IntoRequest<super::ClaimRequest>,
         ) -> std::result::Result<tonic::Response<super::ClaimReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Claim");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Claim"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Claim", request.into_request()).await
         }
         /// Waits until a claim would get a job, and leases none. A worker waits so in several groups, then claims in one.
         pub async fn await_jobs(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitJobsRequest>,
         ) -> std::result::Result<tonic::Response<super::AwaitJobsReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/AwaitJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "AwaitJobs"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/AwaitJobs", request.into_request()).await
         }
         /// Extends leases; the reply for each says whether the job is to be cancelled.
         pub async fn heartbeat(
@@ -2415,96 +2244,33 @@ pub mod jobs_client {
             tonic::Response<super::HeartbeatLeasesReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Heartbeat", request.into_request()).await
         }
         pub async fn ack(
             &mut self,
             request: impl tonic::IntoRequest<super::AckRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Ack");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Ack"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Ack", request.into_request()).await
         }
         pub async fn fail(
             &mut self,
             request: impl tonic::IntoRequest<super::FailRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Fail");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Fail"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Fail", request.into_request()).await
         }
         /// Gives jobs back that their worker does not finish now. The attempt does not count.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Release");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Release"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Release", request.into_request()).await
         }
         /// Records steps, progress and log lines of a running job. A stale lease gets NOT_FOUND.
         pub async fn report(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Report");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Report"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Report", request.into_request()).await
         }
         /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes.
         /// Jobs can then be submitted for its handlers, whether the cluster file has them or not.
@@ -2512,98 +2278,33 @@ pub mod jobs_client {
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/Register",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Register"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Register", request.into_request()).await
         }
         /// Lets a registered worker take no new jobs, or take them again.
         pub async fn quiet(
             &mut self,
             request: impl tonic::IntoRequest<super::QuietRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Quiet");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Quiet"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Quiet", request.into_request()).await
         }
         pub async fn workers(
             &mut self,
             request: impl tonic::IntoRequest<super::WorkersRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkersReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Workers");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Workers"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Workers", request.into_request()).await
         }
         /// Suspends, unsuspends or terminates a job. A job in the wrong state gets OUT_OF_RANGE.
         pub async fn change_job(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeJobRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeJobReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/ChangeJob",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "ChangeJob"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/ChangeJob", request.into_request()).await
         }
         pub async fn cancel(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRequest>,
         ) -> std::result::Result<tonic::Response<super::CancelReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Cancel");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Cancel"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Cancel", request.into_request()).await
         }
         /// Makes a job that waits available now, or puts one that was cancelled or discarded back into its queue. It keeps its id and its
         /// history. A job that had finished waits again for its parents, batches and events.
@@ -2611,19 +2312,7 @@ pub mod jobs_client {
             &mut self,
             request: impl tonic::IntoRequest<super::RetryRequest>,
         ) -> std::result::Result<tonic::Response<super::RetryReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Retry");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Retry"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Retry", request.into_request()).await
         }
         /// Pauses or resumes a queue: workers get none of its jobs until it is resumed. Submits and running jobs continue.
         pub async fn pause_queue(
@@ -2633,222 +2322,75 @@ pub mod jobs_client {
             tonic::Response<super::PauseQueueReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/PauseQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "PauseQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/PauseQueue", request.into_request()).await
         }
         /// Deletes finished jobs. They stay in the counts of their queue.
         pub async fn purge(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeRequest>,
         ) -> std::result::Result<tonic::Response<super::PurgeReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Purge");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Purge"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Purge", request.into_request()).await
         }
         /// Adds a schedule, which submits a job at the times of a cron expression, or replaces one.
         pub async fn set_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::SetScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::ScheduleReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/SetSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "SetSchedule"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/SetSchedule", request.into_request()).await
         }
         /// Pauses, resumes or removes a schedule, or runs times that have passed.
         pub async fn change_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::ScheduleReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/ChangeSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "ChangeSchedule"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/ChangeSchedule", request.into_request()).await
         }
         pub async fn schedules(
             &mut self,
             request: impl tonic::IntoRequest<super::SchedulesRequest>,
         ) -> std::result::Result<tonic::Response<super::SchedulesReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/Schedules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "Schedules"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Schedules", request.into_request()).await
         }
         /// Deletes finished jobs by id, at most 1000. They stay in the counts of their queue.
         pub async fn delete(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::DeleteReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Delete");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Delete"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Delete", request.into_request()).await
         }
         /// An event happens: the jobs that wait for it can run.
         pub async fn event(
             &mut self,
             request: impl tonic::IntoRequest<super::EventRequest>,
         ) -> std::result::Result<tonic::Response<super::EventReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Event");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Event"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Event", request.into_request()).await
         }
         /// Sets how many jobs of a queue run, start or wait.
         pub async fn set_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::SetLimitsRequest>,
         ) -> std::result::Result<tonic::Response<super::SetLimitsReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Jobs/SetLimits",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Jobs", "SetLimits"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/SetLimits", request.into_request()).await
         }
         pub async fn limits(
             &mut self,
             request: impl tonic::IntoRequest<super::LimitsRequest>,
         ) -> std::result::Result<tonic::Response<super::LimitsReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Limits");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Limits"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Limits", request.into_request()).await
         }
         /// Reads a job, or waits for its end.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
         ) -> std::result::Result<tonic::Response<super::GetReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/Get");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "Get"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Get", request.into_request()).await
         }
         /// Lists or counts the jobs that match a query.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequest>,
         ) -> std::result::Result<tonic::Response<super::ListReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Jobs/List");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Jobs", "List"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/List", request.into_request()).await
         }
         /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
         /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
@@ -3119,1171 +2661,117 @@ pub mod jobs_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Jobs/OpenSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct OpenSessionSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::OpenSessionRequest>
-                    for OpenSessionSvc<T> {
-                        type Response = super::OpenSessionReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::OpenSessionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::open_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = OpenSessionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::open_session(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Submit" => {
-                    #[allow(non_camel_case_types)]
-                    struct SubmitSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::SubmitRequest>
-                    for SubmitSvc<T> {
-                        type Response = super::SubmitReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SubmitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::submit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SubmitSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::submit(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/SubmitBulk" => {
-                    #[allow(non_camel_case_types)]
-                    struct SubmitBulkSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::SubmitBulkRequest>
-                    for SubmitBulkSvc<T> {
-                        type Response = super::SubmitBulkReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SubmitBulkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::submit_bulk(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SubmitBulkSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::submit_bulk(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Claim" => {
-                    #[allow(non_camel_case_types)]
-                    struct ClaimSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::ClaimRequest>
-                    for ClaimSvc<T> {
-                        type Response = super::ClaimReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ClaimRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::claim(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ClaimSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::claim(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/AwaitJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct AwaitJobsSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::AwaitJobsRequest>
-                    for AwaitJobsSvc<T> {
-                        type Response = super::AwaitJobsReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AwaitJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::await_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AwaitJobsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::await_jobs(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: Jobs>(pub Arc<T>);
-                    impl<
-                        T: Jobs,
-                    > tonic::server::UnaryService<super::HeartbeatLeasesRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatLeasesReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatLeasesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::heartbeat(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Ack" => {
-                    #[allow(non_camel_case_types)]
-                    struct AckSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::AckRequest>
-                    for AckSvc<T> {
-                        type Response = super::SettleReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AckRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::ack(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AckSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::ack(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Fail" => {
-                    #[allow(non_camel_case_types)]
-                    struct FailSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::FailRequest>
-                    for FailSvc<T> {
-                        type Response = super::SettleReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FailRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::fail(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FailSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::fail(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Release" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::ReleaseRequest>
-                    for ReleaseSvc<T> {
-                        type Response = super::SettleReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::release(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::release(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Report" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::ReportRequest>
-                    for ReportSvc<T> {
-                        type Response = super::ReportReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::report(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::report(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Register" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::RegisterRequest>
-                    for RegisterSvc<T> {
-                        type Response = super::WorkerReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::register(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::register(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Quiet" => {
-                    #[allow(non_camel_case_types)]
-                    struct QuietSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::QuietRequest>
-                    for QuietSvc<T> {
-                        type Response = super::WorkerReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QuietRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::quiet(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = QuietSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::quiet(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Workers" => {
-                    #[allow(non_camel_case_types)]
-                    struct WorkersSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::WorkersRequest>
-                    for WorkersSvc<T> {
-                        type Response = super::WorkersReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WorkersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::workers(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WorkersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::workers(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/ChangeJob" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeJobSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::ChangeJobRequest>
-                    for ChangeJobSvc<T> {
-                        type Response = super::ChangeJobReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeJobRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::change_job(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeJobSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::change_job(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Cancel" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::CancelRequest>
-                    for CancelSvc<T> {
-                        type Response = super::CancelReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::cancel(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::cancel(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Retry" => {
-                    #[allow(non_camel_case_types)]
-                    struct RetrySvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::RetryRequest>
-                    for RetrySvc<T> {
-                        type Response = super::RetryReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RetryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::retry(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RetrySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::retry(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/PauseQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct PauseQueueSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::PauseQueueRequest>
-                    for PauseQueueSvc<T> {
-                        type Response = super::PauseQueueReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PauseQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::pause_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PauseQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::pause_queue(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Purge" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::PurgeRequest>
-                    for PurgeSvc<T> {
-                        type Response = super::PurgeReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::purge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::purge(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/SetSchedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetScheduleSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::SetScheduleRequest>
-                    for SetScheduleSvc<T> {
-                        type Response = super::ScheduleReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetScheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::set_schedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetScheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::set_schedule(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/ChangeSchedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeScheduleSvc<T: Jobs>(pub Arc<T>);
-                    impl<
-                        T: Jobs,
-                    > tonic::server::UnaryService<super::ChangeScheduleRequest>
-                    for ChangeScheduleSvc<T> {
-                        type Response = super::ScheduleReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeScheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::change_schedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeScheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::change_schedule(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Schedules" => {
-                    #[allow(non_camel_case_types)]
-                    struct SchedulesSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::SchedulesRequest>
-                    for SchedulesSvc<T> {
-                        type Response = super::SchedulesReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SchedulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::schedules(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SchedulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::schedules(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Delete" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteSvc<T> {
-                        type Response = super::DeleteReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::delete(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Event" => {
-                    #[allow(non_camel_case_types)]
-                    struct EventSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::EventRequest>
-                    for EventSvc<T> {
-                        type Response = super::EventReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EventRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::event(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EventSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::event(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/SetLimits" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetLimitsSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::SetLimitsRequest>
-                    for SetLimitsSvc<T> {
-                        type Response = super::SetLimitsReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetLimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::set_limits(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetLimitsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::set_limits(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Limits" => {
-                    #[allow(non_camel_case_types)]
-                    struct LimitsSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::LimitsRequest>
-                    for LimitsSvc<T> {
-                        type Response = super::LimitsReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::limits(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LimitsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::limits(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Get" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::GetRequest>
-                    for GetSvc<T> {
-                        type Response = super::GetReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::get(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: Jobs>(pub Arc<T>);
-                    impl<T: Jobs> tonic::server::UnaryService<super::ListRequest>
-                    for ListSvc<T> {
-                        type Response = super::ListReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Jobs>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::list(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Calls" => {
                     #[allow(non_camel_case_types)]
@@ -4630,6 +3118,9 @@ pub mod bulk_actions_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.BulkActions/Act" => {
                     #[allow(non_camel_case_types)]
@@ -5213,19 +3704,7 @@ pub mod groups_client {
             &mut self,
             request: impl tonic::IntoRequest<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Groups/Place");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Groups", "Place"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Place", request.into_request()).await
         }
         /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
         /// places the group anew. The leader of group 1 answers.
@@ -5233,88 +3712,28 @@ pub mod groups_client {
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/AnnounceRecovery",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "AnnounceRecovery"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/AnnounceRecovery", request.into_request()).await
         }
         /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/Recover",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Recover"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Recover", request.into_request()).await
         }
         /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
         pub async fn deliver(
             &mut self,
             request: impl tonic::IntoRequest<super::DeliverRequest>,
         ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/Deliver",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Deliver"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Deliver", request.into_request()).await
         }
         /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
         ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Groups/Forward",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Groups", "Forward"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Forward", request.into_request()).await
         }
         /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group. A frame without answers says that
         /// the node is stopping: send no further call, and end the stream when all have their answers.
@@ -5475,221 +3894,29 @@ pub mod groups_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Groups/Place" => {
-                    #[allow(non_camel_case_types)]
-                    struct PlaceSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::PlaceRequest>
-                    for PlaceSvc<T> {
-                        type Response = super::PlaceReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PlaceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::place(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PlaceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::place(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/AnnounceRecovery" => {
-                    #[allow(non_camel_case_types)]
-                    struct AnnounceRecoverySvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
-                    for AnnounceRecoverySvc<T> {
-                        type Response = super::PlaceReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecoverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::announce_recovery(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AnnounceRecoverySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::announce_recovery(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/Recover" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecoverSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::RecoverRequest>
-                    for RecoverSvc<T> {
-                        type Response = super::RecoverReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecoverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::recover(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecoverSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::recover(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/Deliver" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeliverSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::DeliverRequest>
-                    for DeliverSvc<T> {
-                        type Response = super::DeliverReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeliverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::deliver(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeliverSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::deliver(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/Forward" => {
-                    #[allow(non_camel_case_types)]
-                    struct ForwardSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ForwardRequest>
-                    for ForwardSvc<T> {
-                        type Response = super::ForwardReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ForwardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::forward(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ForwardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::forward(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/ForwardCalls" => {
                     #[allow(non_camel_case_types)]
@@ -6463,6 +4690,9 @@ pub mod peer_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Peer/Exchange" => {
                     #[allow(non_camel_case_types)]
@@ -8794,19 +7024,7 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::NodeStatus>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Admin/Status");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Status"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Status", request.into_request()).await
         }
         /// Sends a status first, then observations in the order of `seq`, and a new status when something changed, at most 10 a
         /// second. A node that has nothing to send sends `still_here`, so that a reader can distinguish an idle node from one
@@ -8841,44 +7059,14 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LogRangeRequest>,
         ) -> std::result::Result<tonic::Response<super::LogRangeReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/LogRange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "LogRange"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/LogRange", request.into_request()).await
         }
         /// Refused with PERMISSION_DENIED unless the node was started with faults enabled.
         pub async fn inject_fault(
             &mut self,
             request: impl tonic::IntoRequest<super::InjectFaultRequest>,
         ) -> std::result::Result<tonic::Response<super::Fault>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/InjectFault",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "InjectFault"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/InjectFault", request.into_request()).await
         }
         pub async fn heal_faults(
             &mut self,
@@ -8887,41 +7075,14 @@ pub mod admin_client {
             tonic::Response<super::HealFaultsReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/HealFaults",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "HealFaults"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/HealFaults", request.into_request()).await
         }
         /// The last requests of operators that this node has carried out, also before its last start. Oldest first.
         pub async fn audit(
             &mut self,
             request: impl tonic::IntoRequest<super::AuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Admin/Audit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Audit"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Audit", request.into_request()).await
         }
         /// The last matching entries that this node has: its own, and those of its replicas. Oldest first. Merge the replies of all nodes
         /// by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
@@ -8929,22 +7090,7 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SearchAuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/SearchAudit",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "SearchAudit"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/SearchAudit", request.into_request()).await
         }
         /// Sends a copy of this node's state as of one entry: a header, then the bytes of the database. Any node can do it; the
         /// caller asks a follower, so that the leader has no work. One backup at a time.
@@ -8977,66 +7123,21 @@ pub mod admin_client {
             tonic::Response<super::RecordBackupReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/RecordBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "RecordBackup"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/RecordBackup", request.into_request()).await
         }
         /// Summarizes the keys as this node has applied them, and the watches of this node.
         pub async fn summarize_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::SummarizeKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/SummarizeKeys",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "SummarizeKeys"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/SummarizeKeys", request.into_request()).await
         }
         /// The same, with the locks, keys and leases that match. Its rows have their keys unchanged, too.
         pub async fn find_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::FindKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/FindKeys",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "FindKeys"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/FindKeys", request.into_request()).await
         }
         /// The last lines that this process has written to its own log: at most 2000, of at most 2000 bytes each.
         pub async fn process_log(
@@ -9046,41 +7147,14 @@ pub mod admin_client {
             tonic::Response<super::ProcessLogReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/ProcessLog",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "ProcessLog"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/ProcessLog", request.into_request()).await
         }
         /// Makes this node read its own cluster file and certificates again. ABORTED: a file is bad, and nothing has changed.
         pub async fn reload(
             &mut self,
             request: impl tonic::IntoRequest<super::ReloadRequest>,
         ) -> std::result::Result<tonic::Response<super::ReloadReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/raftdeck.v1.Admin/Reload");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Reload"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Reload", request.into_request()).await
         }
         /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
         /// `raftdeck-leader`, as the job service does. The codes mean:
@@ -9091,21 +7165,7 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::MembersRequest>,
         ) -> std::result::Result<tonic::Response<super::MembersReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/Members",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Members"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Members", request.into_request()).await
         }
         /// Begins a change, and answers when its first entry is committed. The leader then completes the change by itself;
         /// Members shows its progress.
@@ -9113,43 +7173,13 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/AddMember",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "AddMember"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/AddMember", request.into_request()).await
         }
         pub async fn remove_member(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/RemoveMember",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "RemoveMember"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/RemoveMember", request.into_request()).await
         }
         /// Answers when the target leads, or when the transfer has failed.
         pub async fn transfer_leadership(
@@ -9159,44 +7189,14 @@ pub mod admin_client {
             tonic::Response<super::TransferLeadershipReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/TransferLeadership",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "TransferLeadership"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/TransferLeadership", request.into_request()).await
         }
         /// Compacts the log of this node as far as possible. A follower that needs older entries gets a snapshot.
         pub async fn snapshot(
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::SnapshotReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Admin/Snapshot",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Admin", "Snapshot"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Snapshot", request.into_request()).await
         }
     }
 }
@@ -9415,49 +7415,13 @@ pub mod admin_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Admin/Status" => {
-                    #[allow(non_camel_case_types)]
-                    struct StatusSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::StatusRequest>
-                    for StatusSvc<T> {
-                        type Response = super::NodeStatus;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StatusSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::status(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Observe" => {
                     #[allow(non_camel_case_types)]
@@ -9506,219 +7470,24 @@ pub mod admin_server {
                     Box::pin(fut)
                 }
                 "/raftdeck.v1.Admin/LogRange" => {
-                    #[allow(non_camel_case_types)]
-                    struct LogRangeSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::LogRangeRequest>
-                    for LogRangeSvc<T> {
-                        type Response = super::LogRangeReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LogRangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::log_range(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LogRangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::log_range(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/InjectFault" => {
-                    #[allow(non_camel_case_types)]
-                    struct InjectFaultSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::InjectFaultRequest>
-                    for InjectFaultSvc<T> {
-                        type Response = super::Fault;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InjectFaultRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::inject_fault(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InjectFaultSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::inject_fault(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/HealFaults" => {
-                    #[allow(non_camel_case_types)]
-                    struct HealFaultsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::HealFaultsRequest>
-                    for HealFaultsSvc<T> {
-                        type Response = super::HealFaultsReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HealFaultsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::heal_faults(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HealFaultsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::heal_faults(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Audit" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuditSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AuditRequest>
-                    for AuditSvc<T> {
-                        type Response = super::AuditReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AuditRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::audit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuditSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::audit(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/SearchAudit" => {
-                    #[allow(non_camel_case_types)]
-                    struct SearchAuditSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SearchAuditRequest>
-                    for SearchAuditSvc<T> {
-                        type Response = super::AuditReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SearchAuditRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::search_audit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SearchAuditSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::search_audit(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Backup" => {
                     #[allow(non_camel_case_types)]
@@ -9767,442 +7536,44 @@ pub mod admin_server {
                     Box::pin(fut)
                 }
                 "/raftdeck.v1.Admin/RecordBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecordBackupSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::RecordBackupRequest>
-                    for RecordBackupSvc<T> {
-                        type Response = super::RecordBackupReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecordBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::record_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecordBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::record_backup(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/SummarizeKeys" => {
-                    #[allow(non_camel_case_types)]
-                    struct SummarizeKeysSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::SummarizeKeysRequest>
-                    for SummarizeKeysSvc<T> {
-                        type Response = super::KeysSummary;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SummarizeKeysRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::summarize_keys(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SummarizeKeysSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::summarize_keys(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/FindKeys" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindKeysSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::FindKeysRequest>
-                    for FindKeysSvc<T> {
-                        type Response = super::KeysSummary;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindKeysRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::find_keys(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindKeysSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::find_keys(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/ProcessLog" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProcessLogSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ProcessLogRequest>
-                    for ProcessLogSvc<T> {
-                        type Response = super::ProcessLogReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProcessLogRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::process_log(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProcessLogSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::process_log(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Reload" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReloadSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ReloadRequest>
-                    for ReloadSvc<T> {
-                        type Response = super::ReloadReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReloadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::reload(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReloadSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::reload(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Members" => {
-                    #[allow(non_camel_case_types)]
-                    struct MembersSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::MembersRequest>
-                    for MembersSvc<T> {
-                        type Response = super::MembersReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MembersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::members(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MembersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::members(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/AddMember" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddMemberSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AddMemberRequest>
-                    for AddMemberSvc<T> {
-                        type Response = super::ChangeReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddMemberRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::add_member(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddMemberSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::add_member(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/RemoveMember" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveMemberSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::RemoveMemberRequest>
-                    for RemoveMemberSvc<T> {
-                        type Response = super::ChangeReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveMemberRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::remove_member(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveMemberSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::remove_member(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/TransferLeadership" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeadershipSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
-                    for TransferLeadershipSvc<T> {
-                        type Response = super::TransferLeadershipReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransferLeadershipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::transfer_leadership(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeadershipSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::transfer_leadership(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Snapshot" => {
-                    #[allow(non_camel_case_types)]
-                    struct SnapshotSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest>
-                    for SnapshotSvc<T> {
-                        type Response = super::SnapshotReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SnapshotRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::snapshot(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SnapshotSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::snapshot(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -10382,65 +7753,20 @@ pub mod configuration_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::GetConfigReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Configuration/GetConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Configuration", "GetConfig"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Configuration/GetConfig", request.into_request()).await
         }
         /// Replaces all settings of the cluster. It cannot define a handler.
         pub async fn apply_config(
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Configuration/ApplyConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Configuration", "ApplyConfig"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Configuration/ApplyConfig", request.into_request()).await
         }
         pub async fn set_addresses(
             &mut self,
             request: impl tonic::IntoRequest<super::SetAddressesRequest>,
         ) -> std::result::Result<tonic::Response<super::MemberAddress>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Configuration/SetAddresses",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Configuration", "SetAddresses"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Configuration/SetAddresses", request.into_request()).await
         }
     }
 }
@@ -10546,141 +7872,21 @@ pub mod configuration_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Configuration/GetConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetConfigSvc<T: Configuration>(pub Arc<T>);
-                    impl<
-                        T: Configuration,
-                    > tonic::server::UnaryService<super::GetConfigRequest>
-                    for GetConfigSvc<T> {
-                        type Response = super::GetConfigReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Configuration>::get_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetConfigSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::get_config(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Configuration/ApplyConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct ApplyConfigSvc<T: Configuration>(pub Arc<T>);
-                    impl<
-                        T: Configuration,
-                    > tonic::server::UnaryService<super::ApplyConfigRequest>
-                    for ApplyConfigSvc<T> {
-                        type Response = super::ChangeReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ApplyConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Configuration>::apply_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ApplyConfigSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::apply_config(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Configuration/SetAddresses" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetAddressesSvc<T: Configuration>(pub Arc<T>);
-                    impl<
-                        T: Configuration,
-                    > tonic::server::UnaryService<super::SetAddressesRequest>
-                    for SetAddressesSvc<T> {
-                        type Response = super::MemberAddress;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetAddressesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Configuration>::set_addresses(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetAddressesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::set_addresses(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -10934,22 +8140,7 @@ pub mod journal_client {
             &mut self,
             request: impl tonic::IntoRequest<super::JournalRequest>,
         ) -> std::result::Result<tonic::Response<super::JournalPage>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Journal/ReadJournal",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Journal", "ReadJournal"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Journal/ReadJournal", request.into_request()).await
         }
     }
 }
@@ -11048,49 +8239,13 @@ pub mod journal_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Journal/ReadJournal" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadJournalSvc<T: Journal>(pub Arc<T>);
-                    impl<T: Journal> tonic::server::UnaryService<super::JournalRequest>
-                    for ReadJournalSvc<T> {
-                        type Response = super::JournalPage;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JournalRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Journal>::read_journal(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadJournalSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::read_journal(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -11295,65 +8450,20 @@ pub mod shares_client {
             tonic::Response<super::ListSharesReply>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Shares/ListShares",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Shares", "ListShares"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Shares/ListShares", request.into_request()).await
         }
         pub async fn set_share(
             &mut self,
             request: impl tonic::IntoRequest<super::Share>,
         ) -> std::result::Result<tonic::Response<super::SetShareReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Shares/SetShare",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Shares", "SetShare"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Shares/SetShare", request.into_request()).await
         }
         /// Forgets the idempotency keys and the unique periods of a user. One call works for less than a second.
         pub async fn free_share(
             &mut self,
             request: impl tonic::IntoRequest<super::FreeShareRequest>,
         ) -> std::result::Result<tonic::Response<super::FreeShareReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/raftdeck.v1.Shares/FreeShare",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("raftdeck.v1.Shares", "FreeShare"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Shares/FreeShare", request.into_request()).await
         }
     }
 }
@@ -11459,135 +8569,21 @@ pub mod shares_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/raftdeck.v1.Shares/ListShares" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSharesSvc<T: Shares>(pub Arc<T>);
-                    impl<T: Shares> tonic::server::UnaryService<super::ListSharesRequest>
-                    for ListSharesSvc<T> {
-                        type Response = super::ListSharesReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSharesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Shares>::list_shares(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSharesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::list_shares(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Shares/SetShare" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetShareSvc<T: Shares>(pub Arc<T>);
-                    impl<T: Shares> tonic::server::UnaryService<super::Share>
-                    for SetShareSvc<T> {
-                        type Response = super::SetShareReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Share>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Shares>::set_share(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetShareSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::set_share(service, request))
+                        .serve(unary, req)
                 }
                 "/raftdeck.v1.Shares/FreeShare" => {
-                    #[allow(non_camel_case_types)]
-                    struct FreeShareSvc<T: Shares>(pub Arc<T>);
-                    impl<T: Shares> tonic::server::UnaryService<super::FreeShareRequest>
-                    for FreeShareSvc<T> {
-                        type Response = super::FreeShareReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FreeShareRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Shares>::free_share(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FreeShareSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::free_share(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {

@@ -161,22 +161,7 @@ pub mod election_client {
             tonic::Response<super::CampaignResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/v3electionpb.Election/Campaign",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("v3electionpb.Election", "Campaign"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/v3electionpb.Election/Campaign", request.into_request()).await
         }
         /// Changes the value of the leader.
         pub async fn proclaim(
@@ -186,43 +171,13 @@ pub mod election_client {
             tonic::Response<super::ProclaimResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/v3electionpb.Election/Proclaim",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("v3electionpb.Election", "Proclaim"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/v3electionpb.Election/Proclaim", request.into_request()).await
         }
         pub async fn leader(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaderRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaderResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/v3electionpb.Election/Leader",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("v3electionpb.Election", "Leader"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/v3electionpb.Election/Leader", request.into_request()).await
         }
         /// Sends the leader, and each later one.
         pub async fn observe(
@@ -253,22 +208,7 @@ pub mod election_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ResignRequest>,
         ) -> std::result::Result<tonic::Response<super::ResignResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/v3electionpb.Election/Resign",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("v3electionpb.Election", "Resign"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/v3electionpb.Election/Resign", request.into_request()).await
         }
     }
 }
@@ -396,135 +336,21 @@ pub mod election_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/v3electionpb.Election/Campaign" => {
-                    #[allow(non_camel_case_types)]
-                    struct CampaignSvc<T: Election>(pub Arc<T>);
-                    impl<T: Election> tonic::server::UnaryService<super::CampaignRequest>
-                    for CampaignSvc<T> {
-                        type Response = super::CampaignResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CampaignRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Election>::campaign(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CampaignSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::campaign(service, request))
+                        .serve(unary, req)
                 }
                 "/v3electionpb.Election/Proclaim" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProclaimSvc<T: Election>(pub Arc<T>);
-                    impl<T: Election> tonic::server::UnaryService<super::ProclaimRequest>
-                    for ProclaimSvc<T> {
-                        type Response = super::ProclaimResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProclaimRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Election>::proclaim(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProclaimSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::proclaim(service, request))
+                        .serve(unary, req)
                 }
                 "/v3electionpb.Election/Leader" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaderSvc<T: Election>(pub Arc<T>);
-                    impl<T: Election> tonic::server::UnaryService<super::LeaderRequest>
-                    for LeaderSvc<T> {
-                        type Response = super::LeaderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaderRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Election>::leader(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaderSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::leader(service, request))
+                        .serve(unary, req)
                 }
                 "/v3electionpb.Election/Observe" => {
                     #[allow(non_camel_case_types)]
@@ -573,47 +399,8 @@ pub mod election_server {
                     Box::pin(fut)
                 }
                 "/v3electionpb.Election/Resign" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResignSvc<T: Election>(pub Arc<T>);
-                    impl<T: Election> tonic::server::UnaryService<super::ResignRequest>
-                    for ResignSvc<T> {
-                        type Response = super::ResignResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResignRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Election>::resign(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResignSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::resign(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {

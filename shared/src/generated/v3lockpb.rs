@@ -121,37 +121,13 @@ pub mod lock_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LockRequest>,
         ) -> std::result::Result<tonic::Response<super::LockResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/v3lockpb.Lock/Lock");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("v3lockpb.Lock", "Lock"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/v3lockpb.Lock/Lock", request.into_request()).await
         }
         pub async fn unlock(
             &mut self,
             request: impl tonic::IntoRequest<super::UnlockRequest>,
         ) -> std::result::Result<tonic::Response<super::UnlockResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/v3lockpb.Lock/Unlock");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("v3lockpb.Lock", "Unlock"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, "/v3lockpb.Lock/Unlock", request.into_request()).await
         }
     }
 }
@@ -253,92 +229,17 @@ pub mod lock_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
+                .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
+                .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
             match req.uri().path() {
                 "/v3lockpb.Lock/Lock" => {
-                    #[allow(non_camel_case_types)]
-                    struct LockSvc<T: Lock>(pub Arc<T>);
-                    impl<T: Lock> tonic::server::UnaryService<super::LockRequest>
-                    for LockSvc<T> {
-                        type Response = super::LockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LockRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lock>::lock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LockSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::lock(service, request))
+                        .serve(unary, req)
                 }
                 "/v3lockpb.Lock/Unlock" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnlockSvc<T: Lock>(pub Arc<T>);
-                    impl<T: Lock> tonic::server::UnaryService<super::UnlockRequest>
-                    for UnlockSvc<T> {
-                        type Response = super::UnlockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnlockRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lock>::unlock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnlockSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    crate::unary::Handler::new(&self.inner, |service, request| T::unlock(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {
