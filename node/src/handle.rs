@@ -4,9 +4,12 @@
 //! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
 //! applied index, is published as a [`ReplicaState`], so that they need not poll.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    any::Any,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -36,6 +39,9 @@ const MESSAGES_MAX: usize = 1024;
 
 /// A function that reads the replica. It also gets the index up to which the state database is written.
 pub(crate) type Query = Box<dyn FnOnce(&Replica, Index) + Send>;
+
+/// A query that returns an answer of any type.
+type UntypedQuery = Box<dyn FnOnce(&Replica, Index) -> Box<dyn Any + Send> + Send>;
 
 /// The placement table as this node knows it; `None` with one group. The driver of group 1 publishes it.
 pub type SharedTable = watch::Sender<Option<Table>>;
@@ -270,6 +276,16 @@ impl Handle {
         values: Vec<(u64, Bytes)>,
         query: impl FnOnce(&Replica, Index) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
+        let answer = self.query_untyped(values, Box::new(|replica, persisted| Box::new(query(replica, persisted))));
+        Ok(*answer.await?.downcast().expect("the query returns this type"))
+    }
+
+    /// The part of a query that is compiled only once.
+    async fn query_untyped(
+        &self,
+        values: Vec<(u64, Bytes)>,
+        query: UntypedQuery,
+    ) -> Result<Box<dyn Any + Send>, RequestError> {
         let (answer, answered) = oneshot::channel();
         let query: Query = Box::new(move |replica, persisted| {
             let _ = answer.send(query(replica, persisted)); // The caller may have given up.

@@ -12,13 +12,11 @@ use raftdeck_replica::config::{ConfigSources, Reference};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterFileError, ClusterSettings, Given, RetentionScope},
     system::HAS_PRLIMIT,
+    task,
     wire::ReloadReply,
 };
 use serde_json::Value;
-use tokio::{
-    sync::{Notify, watch},
-    task::spawn_blocking,
-};
+use tokio::sync::{Notify, watch};
 use tracing::{error, info, warn};
 
 use crate::access::Tls;
@@ -93,7 +91,7 @@ impl Reloader {
     /// A reload that has begun is completed and logged, also if its caller leaves.
     pub(crate) async fn reload(self: Arc<Self>) -> Result<ReloadReply, String> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
-        let reloading = spawn_blocking(move || {
+        let reloading = task::spawn_blocking(move || {
             let outcome = self.replace();
             match &outcome {
                 Ok(reply) if reply.needs_restart.is_empty() && reply.needs_apply.is_empty() => {

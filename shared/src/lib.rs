@@ -35,6 +35,8 @@ pub mod summary;
 
 #[doc(hidden)]
 pub mod system;
+#[doc(hidden)]
+pub mod task;
 pub mod text_file;
 mod unary;
 pub mod version;

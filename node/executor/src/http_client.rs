@@ -29,9 +29,9 @@ use hyper_util::{
     },
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
-use raftdeck_shared::certificate::provider;
+use raftdeck_shared::{certificate::provider, task};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::{net::TcpStream, task::spawn_blocking};
+use tokio::net::TcpStream;
 use tonic::codegen::Service;
 use tracing::{info, warn};
 
@@ -57,7 +57,7 @@ impl HttpClient {
         let proxy = find_proxy(url, proxy, &Matcher::from_env(), &no_proxy);
         let is_tls = url.scheme_str() == Some("https");
         let roots = match is_tls {
-            true => spawn_blocking(authorities).await.map_err(|ended| ended.to_string())??,
+            true => task::spawn_blocking(authorities).await.map_err(|ended| ended.to_string())??,
             false => RootCertStore::empty(),
         };
         let config = ClientConfig::builder_with_provider(provider());

@@ -43,6 +43,7 @@ use std::{
 use raftdeck_shared::{
     client::{Client, ClientError},
     cluster::{ClusterFile, ExecutorSettings},
+    task,
     worker::{Handlers, Options, Worker},
 };
 use tokio::sync::watch;
@@ -118,7 +119,7 @@ impl Executor {
         };
         let mut again = shutdown.clone();
         // A task, so that it sees the first change as soon as the worker does.
-        let hurry = tokio::spawn(async move {
+        let hurry = task::spawn(async move {
             drop(again.wait_for(|stop| *stop).await);
             let _ = again.changed().await;
         });

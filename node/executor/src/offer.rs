@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use raftdeck_shared::{
     cluster::{ClusterFile, Handler},
+    task,
     worker::{Handlers, Job, JobError, Stop},
 };
 use tokio::{
     sync::{OnceCell, watch},
-    task::spawn_blocking,
     time::{Instant, sleep},
 };
 use tracing::info;
@@ -62,7 +62,7 @@ impl Offer {
         let mut unavailable = Unavailable::new();
         if self.runs_jobs {
             for (name, handler) in handlers.clone() {
-                if let Ok(Some(why)) = spawn_blocking(move || readiness::lack(&handler)).await {
+                if let Ok(Some(why)) = task::spawn_blocking(move || readiness::lack(&handler)).await {
                     // The check explains the failure, and will see its end.
                     self.failed_starts.forget_before(&name, Instant::now());
                     handlers.remove(&name);

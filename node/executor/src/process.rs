@@ -43,7 +43,7 @@ use raftdeck_shared::{
     cluster::{Handler, JOB_VARIABLES},
     moment::rfc3339,
     system::{kill_first_for_memory, public_temp_dir},
-    wire,
+    task, wire,
     worker::{Job, JobError, Outcome, Stop},
 };
 use raftdeck_types::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
@@ -381,7 +381,7 @@ impl Scratch {
     async fn remove(mut self) {
         let path = std::mem::take(&mut self.path);
         let removed = path.clone();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || folder::remove(&removed)).await {
+        if let Ok(Err(error)) = task::spawn_blocking(move || folder::remove(&removed)).await {
             warn!(path = %path.display(), %error, "cannot remove the working directory of a job");
         }
     }

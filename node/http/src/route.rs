@@ -15,10 +15,10 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use raftdeck_shared::plain::shown;
+use raftdeck_shared::{plain::shown, task};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     browser::content_type,
@@ -85,7 +85,7 @@ impl Route {
             Box::pin(async move {
                 let input = match input.len() {
                     ..=INLINE_BYTES_MAX => parse(&input),
-                    _ => spawn_blocking(move || parse(&input))
+                    _ => task::spawn_blocking(move || parse(&input))
                         .await
                         .map_err(|_| Error::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))?,
                 };

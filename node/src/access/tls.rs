@@ -18,6 +18,7 @@ use raftdeck_shared::{
     client::{ALPN, Credentials},
     cluster::TlsSettings,
     identity::{Identity, Owner},
+    task,
 };
 use rustls::{
     ServerConfig,
@@ -25,7 +26,7 @@ use rustls::{
     sign::SingleCertAndKey,
     version::{TLS12, TLS13},
 };
-use tokio::{net::TcpStream, task::spawn_blocking, time::interval};
+use tokio::{net::TcpStream, time::interval};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tracing::{error, info, warn};
 
@@ -143,14 +144,14 @@ impl Tls {
         loop {
             clock.tick().await;
             let tls = Arc::clone(&self);
-            let Ok(now) = spawn_blocking(move || tls.version()).await else { return };
+            let Ok(now) = task::spawn_blocking(move || tls.version()).await else { return };
             // Files that still change may not belong together yet.
             let is_steady = std::mem::replace(&mut seen, now) == now;
             // An error may end without a change of the contents, as when a key gets the right owner.
             if is_steady && (now != used || self.error().is_some()) {
                 let has_changed = std::mem::replace(&mut used, now) != now;
                 let tls = Arc::clone(&self);
-                match spawn_blocking(move || tls.read_again()).await {
+                match task::spawn_blocking(move || tls.read_again()).await {
                     Ok(Ok(())) => info!("new certificates are in use"),
                     Ok(Err(_)) if !has_changed => {}
                     Ok(Err(why)) => {

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use raftdeck_shared::{
     client::{API_MESSAGE_BYTES_MAX, Client, FORWARD_BYTES_MAX},
+    task,
     wire::{
         DESCRIPTORS, access_server::AccessServer, admin_server::AdminServer, bulk_actions_server::BulkActionsServer,
         configuration_server::ConfigurationServer, groups_server::GroupsServer, jobs_server::JobsServer,
@@ -57,11 +58,11 @@ pub(crate) async fn serve(
     let reflection = tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(&DESCRIPTORS);
     let reflection = reflection.build_v1().expect("the descriptors of proto/ are valid");
     let (health_reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(health_reporter, Arc::clone(&groups[0].context)));
+    task::spawn(report_health(health_reporter, Arc::clone(&groups[0].context)));
     let first = &groups[0].context;
     let forwarder = jobs::start(&groups, &client, &stop);
     if let Some(http) = http {
-        tokio::spawn(jobs::http::serve(http, forwarder.clone(), gate.closed_while(&first.is_removed), stop.clone()));
+        task::spawn(jobs::http::serve(http, forwarder.clone(), gate.closed_while(&first.is_removed), stop.clone()));
     }
     let bulk = BulkActionsServer::new(BulkService { forwarder: forwarder.clone(), stop: stop.clone() });
     let stores: Arc<[etcd::Store]> = groups.iter().map(|group| group.keys.clone()).collect();

@@ -40,6 +40,7 @@ use raftdeck_replica::{
 use raftdeck_shared::{
     client::{Client, ClientError, Credentials},
     cluster::{ClusterFile, NodeEntry},
+    task,
     wire::{HealFaultsRequest, MB, NodeStarted, NodeStopping, observation::What},
 };
 use thiserror::Error;
@@ -162,10 +163,10 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
     let links =
         Arc::new(Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space), cluster.timing));
-    tokio::spawn(Arc::clone(&free_space).watch());
+    task::spawn(Arc::clone(&free_space).watch());
     let (handles, inboxes): (Vec<Handle>, Vec<Inbox>) = opened.groups.iter().map(|_| handle::channel()).unzip();
     let (handle, handles) = (handles[0].clone(), Arc::<[Handle]>::from(handles));
-    tokio::spawn(advance_generations(
+    task::spawn(advance_generations(
         directory.clone(),
         storage_id.clone(),
         handles.iter().map(Handle::replica_state).collect(),
@@ -234,40 +235,40 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let (drivers, groups) =
         assemble_groups(&context, (&directory, &log, groups), inboxes, &outbox, &client, node.joins)?;
     let (stop_driver, driver_stops) = watch::channel(false);
-    let mut driver = tokio::spawn(run_drivers(drivers, log, driver_stops));
+    let mut driver = task::spawn(run_drivers(drivers, log, driver_stops));
     drop(outbox); // The streams to the peers end with the drivers.
     if groups.len() > 1 {
-        tokio::spawn(controller::run(Arc::clone(&context)));
+        task::spawn(controller::run(Arc::clone(&context)));
     }
-    tokio::spawn(crate::runtime::config::follow(Arc::clone(&context)));
-    tokio::spawn(last_backup::follow_peers(Arc::clone(&context)));
-    tokio::spawn(sampler::run(groups.iter().map(|group| Arc::clone(&group.context)).collect()));
+    task::spawn(crate::runtime::config::follow(Arc::clone(&context)));
+    task::spawn(last_backup::follow_peers(Arc::clone(&context)));
+    task::spawn(sampler::run(groups.iter().map(|group| Arc::clone(&group.context)).collect()));
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
     let report = service_manager::report(handle.replica_state(), Arc::clone(&book));
     let receiver = Receiver { me, boot_id, book, links, handles: Arc::clone(&handles), unknown };
-    let mut peer_service = tokio::spawn(transport::serve(peer_listener, tls.clone(), receiver));
+    let mut peer_service = task::spawn(transport::serve(peer_listener, tls.clone(), receiver));
     if let Some(tls) = tls.clone() {
-        tokio::spawn(tls.watch());
+        task::spawn(tls.watch());
     }
     let metrics = Source { groups: groups.iter().map(|group| Arc::clone(&group.context)).collect(), tls: tls.clone() };
-    tokio::spawn(problems::watch(metrics.clone(), data.clone()));
+    task::spawn(problems::watch(metrics.clone(), data.clone()));
     if let Some(listener) = metrics_listener {
-        tokio::spawn(metrics::serve(listener, metrics.clone()));
+        task::spawn(metrics::serve(listener, metrics.clone()));
     }
     let (stop_api, api_stops) = watch::channel(false);
     let mut gate = Gate::for_clients(tls.clone(), &handles, Arc::clone(&context.book), context.is_removed.clone());
     gate.refusals = Arc::clone(&observer.counts.refusals);
     if let Some(listener) = etcd_listener {
         let gate = gate.for_etcd().closed_while(&context.is_removed);
-        tokio::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate, api_stops.clone()));
+        task::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate, api_stops.clone()));
     }
-    let mut api_service = tokio::spawn(api::serve(api_listener, http, groups.into(), client, gate, api_stops));
+    let mut api_service = task::spawn(api::serve(api_listener, http, groups.into(), client, gate, api_stops));
     let (allow_claims, may_claim) = watch::channel(false);
-    tokio::spawn(removal::follow(Arc::clone(&context), allow_claims));
-    tokio::spawn(Arc::clone(&context.reloader).follow_signals());
+    task::spawn(removal::follow(Arc::clone(&context), allow_claims));
+    task::spawn(Arc::clone(&context.reloader).follow_signals());
     reload_socket::listen(Arc::clone(&context.reloader));
-    tokio::spawn(service_manager::feed_watchdog(Arc::clone(&handles)));
+    task::spawn(service_manager::feed_watchdog(Arc::clone(&handles)));
     let executor = Executor {
         name: node.name.clone(),
         labels: node.labels.clone(),
@@ -281,15 +282,15 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         running: executing,
         unavailable: context.unavailable_handlers.clone(),
     };
-    let mut executor = tokio::spawn(run_executor(executor, stop.clone()));
+    let mut executor = task::spawn(run_executor(executor, stop.clone()));
     observer.record(What::NodeStarted(NodeStarted {}));
     info!("{} is up: api {}, peer {}, pid {}", node.name, node.api, node.peer, std::process::id());
     info!("it listens on {bound}");
     info!("its memory budget is {} MB, with {} MB for jobs and keys", budget.bytes / MB, budget.state_bytes / MB);
     if let Some(name) = loopback_name {
-        tokio::spawn(problems::check_loopback_name(Arc::clone(&context), name));
+        task::spawn(problems::check_loopback_name(Arc::clone(&context), name));
     }
-    tokio::spawn(report);
+    task::spawn(report);
     tab::follow(&context);
     if let Some(etcd) = &node.etcd {
         info!("clients of etcd are served at {etcd}");
@@ -466,7 +467,7 @@ async fn open_disk(
     identity: Identity,
 ) -> Result<(Directory, OpenedNode), StorageError> {
     let (directory, data) = (Directory::open(data)?, data.to_owned());
-    let opening = tokio::task::spawn_blocking(move || {
+    let opening = task::spawn_blocking(move || {
         free_space::release_reserve(&data);
         let opened = storage::open_groups(&directory, groups, &identity)?;
         directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
@@ -495,7 +496,7 @@ async fn advance_generations(
     while select_all(pulses.iter_mut().map(|replica_state| Box::pin(replica_state.changed()))).await.0.is_ok() {
         pulses.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let (directory, storage_id) = (directory.clone(), storage_id.clone());
-        let advancing = tokio::task::spawn_blocking(move || storage::advance_generation(&directory, &storage_id));
+        let advancing = task::spawn_blocking(move || storage::advance_generation(&directory, &storage_id));
         if let Ok(Err(error)) = advancing.await {
             debug!("cannot advance the generation of the data directory: {error}");
         }

@@ -6,7 +6,7 @@
 use std::{io, os::unix::net, sync::Arc, time::Duration};
 
 use clap::Args;
-use raftdeck_shared::system;
+use raftdeck_shared::{system, task};
 use rustix::process::{Pid, Signal, geteuid, getpid, kill_process};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -31,7 +31,7 @@ fn address(pid: Pid) -> io::Result<net::SocketAddr> {
 /// Answers requests from now on, until the process ends.
 pub(super) fn listen(reloader: Arc<Reloader>) {
     match bind() {
-        Ok(listener) => drop(tokio::spawn(serve(listener, reloader))),
+        Ok(listener) => drop(task::spawn(serve(listener, reloader))),
         Err(error) => debug!("`raftdeck-node reload` cannot reach this process: {error}"),
     }
 }

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_shared::task;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, watch},
@@ -22,7 +23,7 @@ pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
     let mut hangup = signal(SignalKind::hangup())?;
     let had_terminal = has_terminal();
     let (stop, stops) = watch::channel(false);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let mut first: Option<Instant> = None;
         loop {
             tokio::select! {

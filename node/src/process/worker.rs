@@ -15,9 +15,9 @@ use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
     client::{Client, Credentials},
     cluster::{ClusterFile, ExecutorSettings, check_name},
-    system,
+    system, task,
 };
-use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
 
 use super::{log::LogOptions, reload_socket, service_manager, signals};
@@ -78,12 +78,12 @@ impl Worker {
             running: Arc::default(),
             unavailable: watch::Sender::default(),
         };
-        tokio::spawn(log_unavailable(executor.unavailable.subscribe()));
+        task::spawn(log_unavailable(executor.unavailable.subscribe()));
         let reloader = Reloader::new(source, current, None, None);
         reload_socket::listen(Arc::clone(&reloader));
-        tokio::spawn(reloader.follow_signals());
-        tokio::spawn(announce_stop(stop.clone(), Duration::from_millis(file.executor.drain_ms)));
-        tokio::spawn(service_manager::feed_watchdog(Arc::default()));
+        task::spawn(reloader.follow_signals());
+        task::spawn(announce_stop(stop.clone(), Duration::from_millis(file.executor.drain_ms)));
+        task::spawn(service_manager::feed_watchdog(Arc::default()));
         service_manager::notify("READY=1");
         info!("worker {name} is up: {} jobs at a time, pid {}", self.concurrency, std::process::id());
         Ok(executor.run(stop).await?)
@@ -146,9 +146,9 @@ fn keep_renewed(
 ) -> Result<Credentials, String> {
     let credentials = load()?;
     let in_use = credentials.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         while !matches!(timeout(CERTIFICATE_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
-            match spawn_blocking(load.clone()).await {
+            match task::spawn_blocking(load.clone()).await {
                 Ok(Ok(new)) => in_use.replace_tls(&new),
                 Ok(Err(why)) => warn!("the certificate cannot be used; the old one stays: {why}"),
                 Err(_) => return,

@@ -6,11 +6,8 @@ use futures_util::future::join_all;
 use raftdeck_placement::{Epoch, Op, Patience, Report, Survey};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::first_table;
-use raftdeck_shared::wire::GroupStatus;
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use raftdeck_shared::{task, wire::GroupStatus};
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use crate::context::NodeContext;
@@ -70,7 +67,7 @@ async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
     if settled.as_ref() == Some(&survey) {
         return None;
     }
-    let (op, survey) = spawn_blocking(move || (survey.decide(), survey)).await.ok()?;
+    let (op, survey) = task::spawn_blocking(move || (survey.decide(), survey)).await.ok()?;
     *settled = op.is_none().then_some(survey);
     op
 }

@@ -10,6 +10,7 @@ use raftdeck_replica::storage::{
     snapshot::CHUNK_BYTES,
     tasks::{Done, FileTask, GroupDisk, LogDone, LogTask, StateDone, StateTask, Task},
 };
+use raftdeck_shared::task;
 
 use super::{log_writer::LogWriter, state_thread::StateThread};
 
@@ -54,7 +55,7 @@ impl Disk {
     }
 
     async fn on_files(self, task: FileTask) -> Result<Done, StorageError> {
-        let done = tokio::task::spawn_blocking(move || {
+        let done = task::spawn_blocking(move || {
             let done = self.of_group().run_file(task);
             self.free_space.measure();
             done.map(Done::File)

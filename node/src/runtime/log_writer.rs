@@ -9,9 +9,9 @@ use std::{
 use raftdeck_host::{faults::Faults, telemetry::latency::Latencies};
 use raftdeck_raft::{Entry, GroupId, HardState, Index, Write};
 use raftdeck_replica::storage::{LOG, LogStore, Mark, StorageError};
+use raftdeck_shared::task;
 use tokio::{
     sync::{Notify, oneshot, watch},
-    task::spawn_blocking,
     time::sleep,
 };
 use tokio_rusqlite::{Connection, rusqlite};
@@ -94,7 +94,7 @@ impl LogWriter {
                 sleep(MARK_SYNCED_AFTER).await;
             }
             let mark = Arc::clone(&self.mark);
-            spawn_blocking(move || mark.sync()).await.expect("a sync of the mark does not panic")?;
+            task::spawn_blocking(move || mark.sync()).await.expect("a sync of the mark does not panic")?;
             if is_last {
                 return Ok(());
             }
@@ -106,7 +106,7 @@ impl LogWriter {
         let (written, outcome) = oneshot::channel();
         let mut waiting = self.waiting.lock().expect("no holder panics");
         if waiting.is_none() {
-            tokio::spawn(Arc::clone(self).write_waiting());
+            task::spawn(Arc::clone(self).write_waiting());
         }
         waiting.get_or_insert_default().push(Waiting { writes, begun, written });
         outcome

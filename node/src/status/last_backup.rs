@@ -17,7 +17,8 @@ use std::{
 use futures_util::future::join_all;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_raft::NodeId;
-use tokio::{task::spawn_blocking, time::sleep};
+use raftdeck_shared::task;
+use tokio::time::sleep;
 use tracing::warn;
 
 use crate::context::NodeContext;
@@ -50,7 +51,7 @@ impl LastBackup {
     pub(crate) async fn record(self: &Arc<Self>, at_ms: u64) -> io::Result<()> {
         self.at_ms.store(at_ms, Ordering::Relaxed);
         let this = Arc::clone(self);
-        spawn_blocking(move || this.write()).await?
+        task::spawn_blocking(move || this.write()).await?
     }
 
     fn write(&self) -> io::Result<()> {

@@ -12,6 +12,7 @@ use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     client::{API_MESSAGE_BYTES_MAX, Channel, pipes},
     operations::OperationRequest,
+    task,
     wire::{
         self,
         admin_server::{Admin, AdminServer},
@@ -76,7 +77,7 @@ impl<A: Answers> FakeNode<A> {
     /// It has no port, or its thread has panicked.
     pub async fn kill(mut self) {
         let runtime = self.runtime.take().expect("the node has a port");
-        let end = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(5)));
+        let end = task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(5)));
         end.await.expect("the runtime stops");
     }
 }
@@ -84,7 +85,7 @@ impl<A: Answers> FakeNode<A> {
 fn serve_pipes(answers: Arc<dyn Answers>) -> SocketAddr {
     let (api, connections) = pipes::listen();
     let incoming = UnboundedReceiverStream::new(connections).map(Ok::<_, std::io::Error>);
-    tokio::spawn(router(answers).serve_with_incoming(incoming));
+    task::spawn(router(answers).serve_with_incoming(incoming));
     api
 }
 
@@ -221,7 +222,7 @@ macro_rules! services {
                 calls: Request<Streaming<wire::CallFrame>>,
             ) -> Result<Response<Self::CallsStream>, Status> {
                 let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
-                tokio::spawn(answer_calls(Arc::clone(&self.0), calls.into_inner(), frames));
+                task::spawn(answer_calls(Arc::clone(&self.0), calls.into_inner(), frames));
                 Ok(Response::new(ReceiverStream::new(answers)))
             }
         }

@@ -187,49 +187,38 @@ impl Requester {
         Fut: Future<Output = Result<Rep, Status>>,
     {
         let mut attempts = Attempts::new(self, deadline, repeat);
+        // This loop is compiled for each kind of request, so all that can be is in the methods of `Attempts`.
         loop {
-            let left = deadline.left();
-            if left.is_zero() {
-                return Err(Failed::Final(attempts.out_of_time()));
-            }
-            let route = self.routes.next().map_err(Failed::Final)?;
-            let address = Arc::clone(&route.address);
-            let patience = attempts.patience.get(&address).copied().unwrap_or(attempt_max);
-            let (limit, started) = (left.saturating_add(deadline.grace).min(patience), Instant::now());
-            if let Some(listener) = &self.listener {
-                listener.sent(&address);
-            }
-            let status = match tokio::time::timeout(limit, make(route, limit)).await {
+            let (route, attempt) = attempts.begin(attempt_max)?;
+            let status = match tokio::time::timeout(attempt.limit, make(route, attempt.limit)).await {
                 Ok(Ok(reply)) => {
-                    self.routes.leads(&address);
+                    self.routes.leads(&attempt.address);
                     return Ok(reply);
                 }
                 Ok(Err(status)) => status,
-                Err(_) => Status::deadline_exceeded(format!("no reply within {} ms", limit.as_millis())),
+                Err(_) => attempt.timed_out(),
             };
-            if started.elapsed() >= patience {
-                attempts.patience.insert(Arc::clone(&address), patience.saturating_mul(2));
-            }
-            let earlier = attempts.last.clone();
-            let pause = attempts.failed(&address, &status)?;
-            if let Some(listener) = &self.listener {
-                listener.failed(&address, &error_of_attempt(&status));
-            }
-            // An attempt that the deadline has cut short says less than the one before it.
-            if deadline.left() < PAUSE / 2 && is_undecided(&status) && !earlier.is_empty() {
-                attempts.last = earlier;
-            }
-            // An attempt that the deadline cuts short would turn a clear refusal into an unknown outcome.
-            if attempts.full.is_some() && deadline.left() < pause + (4 * started.elapsed()).max(pause) {
-                return Err(Failed::Final(attempts.out_of_time()));
-            }
+            let pause = attempts.end(&attempt, &status)?;
             if !pause.is_zero() {
-                attempts.report_wait();
-                // For the same reason, no attempt begins in the last moments.
-                let left = deadline.left();
-                tokio::time::sleep(if left < pause + PAUSE / 2 { left } else { pause }).await;
+                tokio::time::sleep(pause).await;
             }
         }
+    }
+}
+
+/// One attempt at one node.
+struct Attempt {
+    address: Arc<str>,
+    started: Instant,
+    /// The timeout of this node.
+    node_timeout: Duration,
+    /// That timeout, or the time until the deadline if it is shorter.
+    limit: Duration,
+}
+
+impl Attempt {
+    fn timed_out(&self) -> Status {
+        Status::deadline_exceeded(format!("no reply within {} ms", self.limit.as_millis()))
     }
 }
 
@@ -269,6 +258,51 @@ impl Attempts<'_> {
             last: String::new(),
             is_reported: false,
         }
+    }
+
+    /// Chooses the node for the next attempt, unless the time is up.
+    fn begin(&mut self, attempt_max: Duration) -> Result<(Route, Attempt), Failed> {
+        let left = self.deadline.left();
+        if left.is_zero() {
+            return Err(Failed::Final(self.out_of_time()));
+        }
+        let route = self.requester.routes.next().map_err(Failed::Final)?;
+        let address = Arc::clone(&route.address);
+        let node_timeout = self.patience.get(&address).copied().unwrap_or(attempt_max);
+        let limit = left.saturating_add(self.deadline.grace).min(node_timeout);
+        let started = Instant::now();
+        if let Some(listener) = &self.requester.listener {
+            listener.sent(&address);
+        }
+        Ok((route, Attempt { address, started, node_timeout, limit }))
+    }
+
+    /// Ends an attempt that has failed. Returns the pause of [`Attempts::failed`], fitted to the deadline.
+    fn end(&mut self, attempt: &Attempt, status: &Status) -> Result<Duration, Failed> {
+        let took = attempt.started.elapsed();
+        if took >= attempt.node_timeout {
+            self.patience.insert(Arc::clone(&attempt.address), attempt.node_timeout.saturating_mul(2));
+        }
+        let earlier = self.last.clone();
+        let pause = self.failed(&attempt.address, status)?;
+        if let Some(listener) = &self.requester.listener {
+            listener.failed(&attempt.address, &error_of_attempt(status));
+        }
+        let left = self.deadline.left();
+        // An attempt that the deadline has cut short says less than the one before it.
+        if left < PAUSE / 2 && is_undecided(status) && !earlier.is_empty() {
+            self.last = earlier;
+        }
+        // An attempt that the deadline cuts short would turn a clear refusal into an unknown outcome.
+        if self.full.is_some() && left < pause + (4 * took).max(pause) {
+            return Err(Failed::Final(self.out_of_time()));
+        }
+        if pause.is_zero() {
+            return Ok(pause);
+        }
+        self.report_wait();
+        // For the same reason, no attempt begins in the last moments.
+        Ok(if left < pause + PAUSE / 2 { left } else { pause })
     }
 
     /// Records a failed attempt. Returns the pause before the next one, or the error if there is none.
@@ -367,7 +401,7 @@ impl Attempts<'_> {
         }
     }
 
-    fn out_of_time(self) -> ClientError {
+    fn out_of_time(&self) -> ClientError {
         let within = self.deadline.within.as_millis();
         let reason = match (self.last.as_str(), &self.obstacle) {
             ("", _) => format!("no time to ask a node within {within} ms"),

@@ -19,6 +19,7 @@ use super::{FORWARD_BYTES_MAX, jobs};
 use crate::{
     calls::{self, CALLS_MAX},
     ids::GroupId,
+    task,
     wire::{self, Origin, answer::Outcome, call, groups_client::GroupsClient},
 };
 
@@ -102,7 +103,7 @@ impl CallStream {
     pub(super) fn new(channel: Channel, whose: Whose) -> CallStream {
         let (asked, waiting) = mpsc::channel(CALLS_MAX);
         let gone = Arc::default();
-        tokio::spawn(run(channel, whose, waiting, Arc::clone(&gone)));
+        task::spawn(run(channel, whose, waiting, Arc::clone(&gone)));
         CallStream { asked, gone }
     }
 

@@ -8,11 +8,12 @@ use tonic::{Response, Status};
 use super::{
     CLAIM_WAIT_MAX, Client, ClientError,
     attempts::{ATTEMPT_MAX, Deadline, Repeat, is_undecided},
-    jobs,
+    jobs, reply_to,
     routes::Route,
 };
 use crate::{
     groups::GroupSet,
+    operations::OperationRequest as _,
     wire::{AwaitJobsRequest, ClaimReply, ClaimRequest},
 };
 
@@ -27,7 +28,8 @@ impl Client {
     pub async fn claim(&self, request: ClaimRequest) -> Result<ClaimReply, ClientError> {
         let attempt_max = wait(&request) + ATTEMPT_MAX;
         if self.has_one_group() {
-            return self.call_with(request, 2 * attempt_max, attempt_max).await;
+            let outcome = self.call_with(request.into_call(), 2 * attempt_max, attempt_max).await?;
+            return reply_to::<ClaimRequest>(outcome);
         }
         Box::pin(self.claim_by(&request, Deadline::after(2 * attempt_max))).await
     }
@@ -74,7 +76,8 @@ impl Client {
     pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {
         let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.within).await?);
         let client = self.of_groups(groups);
-        client.call_with(claim.clone(), deadline.left(), wait(claim) + client.attempt_max()).await
+        let attempt_max = wait(claim) + client.attempt_max();
+        reply_to::<ClaimRequest>(client.call_with(claim.clone().into_call(), deadline.left(), attempt_max).await?)
     }
 
     /// Waits until a claim would get a job in a state after `after_index`. Returns false if its wait ends first.

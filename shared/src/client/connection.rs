@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
+    task,
     wire::{ProblemCause, StatusRequest, admin_client::AdminClient, jobs_client::JobsClient},
 };
 
@@ -135,7 +136,7 @@ impl Service<Uri> for Connector {
         }
         // A task, so that the connection is there for the next request if this one gives up.
         let dialer = self.dialer();
-        let connecting = tokio::spawn(async move { dialer.connect().await });
+        let connecting = task::spawn(async move { dialer.connect().await });
         let ended = |ended: tokio::task::JoinError| NotConnected::new(ProblemCause::Unspecified, ended.to_string());
         async move { Ok(TokioIo::new(connecting.await.map_err(ended)??.stream)) }.boxed()
     }

@@ -123,7 +123,7 @@ impl Client {
         several(count).await
     }
 
-    /// Executes an operation in its groups. Boxed, so that calls to a cluster with one group stay small.
+    /// Executes an operation in its groups.
     pub(super) fn route(&self, request: Request, deadline: Deadline) -> BoxFuture<'_, Result<Outcome, ClientError>> {
         Box::pin(async move {
             let one = async { self.call_with(request.clone(), deadline.within, ATTEMPT_MAX).await };

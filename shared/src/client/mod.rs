@@ -17,6 +17,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use self::{
@@ -190,11 +191,12 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn call<O: OperationRequest>(&self, request: O, within: Duration) -> Result<O::Reply, ClientError> {
-        if self.has_one_group() {
-            return self.call_with(request, within, ATTEMPT_MAX).await;
-        }
-        let outcome = self.route(request.into_call(), Deadline::after(within)).await?;
-        O::reply(outcome).ok_or_else(|| ClientError::Unknown("the node replied to another operation".into()))
+        let outcome = if self.has_one_group() {
+            self.call_with(request.into_call(), within, ATTEMPT_MAX)
+        } else {
+            self.route(request.into_call(), Deadline::after(within))
+        };
+        reply_to::<O>(outcome.await?)
     }
 
     /// Submits one job.
@@ -309,13 +311,14 @@ impl Client {
         self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, within).await
     }
 
-    async fn call_with<O: OperationRequest>(
+    /// Executes an operation in the group of this client. It is boxed, so that it is compiled once for all operations and crates.
+    fn call_with(
         &self,
-        request: O,
+        request: wire::call::Request,
         within: Duration,
         attempt_max: Duration,
-    ) -> Result<O::Reply, ClientError> {
-        self.in_session(within, attempt_max, |route, session| self.send(route, request.clone(), session)).await
+    ) -> BoxFuture<'_, Result<wire::answer::Outcome, ClientError>> {
+        Box::pin(self.in_session(within, attempt_max, move |route, session| self.send(route, request.clone(), session)))
     }
 
     /// One attempt at a call of a session.
@@ -403,6 +406,10 @@ impl Client {
         };
         self.requester.attempt(deadline, self.attempt_max(), Repeat::Allowed, attempt).await
     }
+}
+
+fn reply_to<O: OperationRequest>(outcome: wire::answer::Outcome) -> Result<O::Reply, ClientError> {
+    O::reply(outcome).ok_or_else(|| ClientError::Unknown("the node replied to another operation".into()))
 }
 
 fn first(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {

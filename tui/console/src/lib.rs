@@ -30,6 +30,7 @@ use std::{io::IsTerminal as _, path::Path};
 use anyhow::{Context as _, bail};
 use raftdeck_control::{caller::Caller, cluster::Target, signals::Signals};
 use raftdeck_scenario::lesson::Lesson;
+use raftdeck_shared::task;
 use raftdeck_world::{history, style, world};
 use tokio::sync::{mpsc, oneshot};
 
@@ -186,7 +187,7 @@ async fn open(
     let (queue, keys) = mpsc::channel(KEYS_MAX);
     let clock = sender.clock;
     std::thread::spawn(move || read_keys(&queue, clock, gone));
-    let stuck = tokio::spawn(end_if_stuck(Signals::listen().context("cannot listen for signals")?));
+    let stuck = task::spawn(end_if_stuck(Signals::listen().context("cannot listen for signals")?));
     let (writer, console_args) = (None, console_args.clone());
     let mut console = EventLoop {
         model,

@@ -14,7 +14,7 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     groups::group_of_job,
     ids::{GroupId, JobId},
-    states,
+    states, task,
     wire::{After, Job, NewJob, Submitted},
 };
 use serde::Serialize;
@@ -209,7 +209,7 @@ async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>
         let pair =
             (all > 0 && number % 5 == 1).then(|| [turn, turn + 1 + turn / all].map(|at| queues[at % all].clone()));
         // Not part of the task that is stopped at the end: every job that was sent is followed.
-        tokio::spawn(async move {
+        task::spawn(async move {
             match pair {
                 Some(queues) => submitter.run_pair(job, queues).await,
                 None => submitter.run(job, meant, None).await,

@@ -37,6 +37,7 @@ use raftdeck_replica::storage::{
 use raftdeck_shared::{
     cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},
     ids::GroupId,
+    task,
     wire::{BackupHeader, BackupSource},
 };
 use serde_json::json;
@@ -179,7 +180,7 @@ pub async fn blocking<T: Send + 'static>(
     what: &str,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, Failure> {
-    Ok(patiently(&Caller::CommandLine, what, tokio::task::spawn_blocking(work)).await??)
+    Ok(patiently(&Caller::CommandLine, what, task::spawn_blocking(work)).await??)
 }
 
 fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {

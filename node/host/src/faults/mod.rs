@@ -23,6 +23,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     describe::fault_end,
     faults::{LABEL_MAX, TTL_MAX, check, effect, peer, words},
+    task,
     wire::{self, FaultEffect, FaultEnd, fault_spec::Fault, observation::What},
 };
 use raftdeck_types::duration::millis;
@@ -220,7 +221,7 @@ impl Faults {
         self.observe(std::slice::from_ref(&told));
         self.changed.send_replace(());
         if !has_keeper {
-            tokio::spawn(Arc::clone(self).keep());
+            task::spawn(Arc::clone(self).keep());
         }
         Ok(told)
     }

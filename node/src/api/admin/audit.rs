@@ -7,9 +7,9 @@ use raftdeck_access::audit::{Entry, Trail};
 use raftdeck_replica::storage::StateStore;
 use raftdeck_shared::{
     audit::{self, Page},
+    task,
     wire::{AuditReply, Observation, SearchAuditRequest, observation::What},
 };
-use tokio::task::spawn_blocking;
 use tonic::Status;
 
 use crate::{
@@ -64,7 +64,7 @@ pub(super) async fn search(
             search.read_replica(handle, group, trail).await?;
         }
         let files = Arc::clone(&context.audit);
-        let read = spawn_blocking(move || files.read(trail, |entry| search.add(entry)).map(|()| search));
+        let read = task::spawn_blocking(move || files.read(trail, |entry| search.add(entry)).map(|()| search));
         search = read.await.map_err(|_| stopping())?.map_err(unreadable)?;
     }
     Ok(search.page.finish())

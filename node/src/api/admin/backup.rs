@@ -14,11 +14,11 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, RetentionScope},
+    task,
     wire::{BackupHeader, BackupPart, BackupRequest, BackupSource, MB, backup_part::Part},
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    task::spawn_blocking,
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -59,7 +59,7 @@ impl Backups {
         let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
         let (parts, outgoing) = mpsc::channel(WAITING_MAX);
         let backup = Backup { context: Arc::clone(&self.context), state_db: self.state_db.clone(), parts, _turn: turn };
-        tokio::spawn(backup.run(request));
+        task::spawn(backup.run(request));
         Ok(ReceiverStream::new(outgoing))
     }
 }
@@ -201,7 +201,7 @@ impl Backup {
         work: impl FnOnce(&dyn Files) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, Status> {
         let files = Arc::clone(&self.state_db.files);
-        let done = spawn_blocking(move || work(&*files)).await;
+        let done = task::spawn_blocking(move || work(&*files)).await;
         done.map_err(|ended| Status::internal(ended.to_string()))?
             .map_err(|error| failed(&error.in_group(self.context.group)))
     }

@@ -9,6 +9,7 @@ use raftdeck_host::{clock::wall_ms, legacy, telemetry::observer::Page};
 use raftdeck_replica::codec::summary;
 use raftdeck_shared::{
     describe::kind,
+    task,
     wire::{self, observe_event::Event},
 };
 use tokio::{
@@ -98,7 +99,7 @@ impl Readers {
         let reader =
             Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
         let caller = caller.origin(reader.context.node);
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = reader.run(position, caller) => {}
                 () = slot.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.

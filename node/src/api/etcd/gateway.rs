@@ -22,9 +22,8 @@ use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use raftdeck_keys::AlarmKind;
-use raftdeck_shared::wire::DESCRIPTORS;
+use raftdeck_shared::{task, wire::DESCRIPTORS};
 use serde_json::{Value, json, value::RawValue};
-use tokio::task::spawn_blocking;
 use tonic::{
     Code, Request, Status, Streaming,
     client::Grpc,
@@ -190,7 +189,7 @@ impl Gateway {
         let items_max = GATEWAY_ITEMS_MAX.max(3 * self.store.context.cluster.keys.txn_operations_max);
         let read = move || read(&own, &body, items_max);
         let mut call = Request::new(stream::iter(if is_large {
-            spawn_blocking(read).await.map_err(|_| stopped())?
+            task::spawn_blocking(read).await.map_err(|_| stopped())?
         } else {
             read()
         }?));
@@ -246,7 +245,7 @@ async fn to_json(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>,
     if reply.len() <= INLINE_BYTES_MAX {
         return convert(descriptor, reply);
     }
-    spawn_blocking(|| convert(descriptor, reply)).await.map_err(|_| stopped())?
+    task::spawn_blocking(|| convert(descriptor, reply)).await.map_err(|_| stopped())?
 }
 
 fn convert(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Status> {

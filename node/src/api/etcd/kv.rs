@@ -2,8 +2,11 @@
 
 use prost::Message as _;
 use raftdeck_keys::{Action, Done, Op, Outcome, Outline, Range, Scan};
-use raftdeck_shared::etcd::etcdserverpb::{self as pb, kv_server::Kv, response_op::Response as Reply};
-use tokio::{task::spawn_blocking, time::timeout};
+use raftdeck_shared::{
+    etcd::etcdserverpb::{self as pb, kv_server::Kv, response_op::Response as Reply},
+    task,
+};
+use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
 use super::{
@@ -54,7 +57,7 @@ impl Store {
             }
             found.push(part);
         }
-        let whole = spawn_blocking(move || outline.complete(found)).await.map_err(|_| stopped())?;
+        let whole = task::spawn_blocking(move || outline.complete(found)).await.map_err(|_| stopped())?;
         self.respond(raftdeck_keys::Reply { revision, outcome: Ok(Outcome::Done(whole)) }).await
     }
 
@@ -95,7 +98,7 @@ impl Store {
             };
             if bytes > bytes_max { Err(reply_too_large(bytes, bytes_max)) } else { Ok(reply) }
         };
-        if is_large { spawn_blocking(convert).await.map_err(|_| stopped())? } else { convert() }
+        if is_large { task::spawn_blocking(convert).await.map_err(|_| stopped())? } else { convert() }
     }
 }
 

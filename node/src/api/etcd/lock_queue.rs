@@ -8,6 +8,7 @@ use raftdeck_keys::{
     Action, Bounds, Compare, Delete, Done, Found, Interest, KeyValue, LeaseId, Op, Put, Range, Relation, SortBy, Span,
     Taken, Target, Txn,
 };
+use raftdeck_shared::task;
 use tokio::sync::Notify;
 use tonic::Status;
 
@@ -136,6 +137,6 @@ impl Drop for Place {
         }];
         let success = vec![Action::Delete(Delete { span: Span::one(key), ..Delete::default() })];
         // If that fails, the place ends with its lease.
-        tokio::spawn(async move { store.transact(Txn { compares, success, failure: Vec::new() }).await.map(drop) });
+        task::spawn(async move { store.transact(Txn { compares, success, failure: Vec::new() }).await.map(drop) });
     }
 }

@@ -44,6 +44,7 @@ use raftdeck_shared::{
         v3electionpb::election_server::ElectionServer,
         v3lockpb::lock_server::LockServer,
     },
+    task,
 };
 use tokio::{net::TcpListener, sync::watch as signal};
 use tonic::service::Routes;
@@ -63,9 +64,9 @@ const VERSION: &str = "3.5.21";
 /// Creates the store and starts its background tasks, which end with the node.
 pub(crate) fn start(context: Arc<NodeContext>, client: Client) -> Store {
     let store = Store::new(context, client);
-    tokio::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
-    tokio::spawn(compaction::run(store.clone()));
-    tokio::spawn(compaction::turn_pieces_on(store.clone()));
+    task::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
+    task::spawn(compaction::run(store.clone()));
+    task::spawn(compaction::turn_pieces_on(store.clone()));
     store
 }
 

@@ -11,8 +11,9 @@ use std::{
 };
 
 use raftdeck_keys::Password;
+use raftdeck_shared::task;
 use ring::pbkdf2;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 use tonic::Status;
 use uuid::Uuid;
 
@@ -69,7 +70,7 @@ impl Passwords {
     pub(crate) async fn hash(&self, password: String, may_use_bcrypt: bool) -> Result<Password, Status> {
         let cost = (may_use_bcrypt && password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
-        spawn_blocking(move || (hash(&password, Uuid::new_v4().into_bytes(), cost), permit).0)
+        task::spawn_blocking(move || (hash(&password, Uuid::new_v4().into_bytes(), cost), permit).0)
             .await
             .map_err(|_| stopped())
     }
@@ -91,8 +92,9 @@ impl Passwords {
         if is_remembered() {
             return Ok(true);
         }
-        let hashing =
-            spawn_blocking(move || (hash(&password, expected.salt, expected.bcrypt().map(|(cost, _)| cost)), permit));
+        let hashing = task::spawn_blocking(move || {
+            (hash(&password, expected.salt, expected.bcrypt().map(|(cost, _)| cost)), permit)
+        });
         let (given, _permit) = hashing.await.map_err(|_| stopped())?;
         let is_right = stored.is_some() && blake3::Hash::from(expected.hash) == given.hash;
         if is_right {

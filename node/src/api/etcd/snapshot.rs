@@ -8,8 +8,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use raftdeck_keys::{Contents, KeyValue, Span};
-use raftdeck_shared::{etcd::etcdserverpb::SnapshotResponse, wire::MB};
-use tokio::task::spawn_blocking;
+use raftdeck_shared::{etcd::etcdserverpb::SnapshotResponse, task, wire::MB};
 use tonic::Status;
 
 use super::{
@@ -46,7 +45,7 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
         rest = after;
     }
     let contents = Contents { revision, compacted: revision, changes: all, leases, auth };
-    let (file, permit) = spawn_blocking(move || (Bytes::from(raftdeck_etcd_snapshot::write(contents)), permit))
+    let (file, permit) = task::spawn_blocking(move || (Bytes::from(raftdeck_etcd_snapshot::write(contents)), permit))
         .await
         .map_err(|_| stopped())?;
     let header = store.header(revision);

@@ -136,28 +136,28 @@ impl Store {
     /// Returns the store for the sender of a request. Refuses an invalid token, and a request that needs a leader if there is none.
     pub(super) fn enter<T>(&self, request: &Request<T>) -> impl Future<Output = Result<Store, Status>> {
         // The future must not hold the request, because a stream is not `Sync`.
-        let (needs_leader, caller) = (needs_leader(request), Arc::new(Caller::of(request)));
-        async move {
-            let entered =
-                |sender| Store { shared: Arc::clone(&self.shared), sender, caller: Some(Arc::clone(&caller)) };
-            if !self.has_replica(self.context.table.borrow().as_ref()) {
-                return Err(self.no_replica());
-            }
-            if needs_leader {
-                let mut replica_state = self.handle().replica_state();
-                let elected = timeout(
-                    self.context.limit(LEADER_WAIT_MAX),
-                    replica_state.wait_for(|replica_state| replica_state.leader.is_some()),
-                );
-                elected.await.map(drop).map_err(|_| no_leader())?;
-            }
-            if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
-                return Ok(entered(sender));
-            }
-            // The user may be newer than the state of this node.
-            Box::pin(self.try_catch_up()).await;
-            self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
+        self.enter_as(Arc::new(Caller::of(request)), needs_leader(request))
+    }
+
+    async fn enter_as(&self, caller: Arc<Caller>, needs_leader: bool) -> Result<Store, Status> {
+        let entered = |sender| Store { shared: Arc::clone(&self.shared), sender, caller: Some(Arc::clone(&caller)) };
+        if !self.has_replica(self.context.table.borrow().as_ref()) {
+            return Err(self.no_replica());
         }
+        if needs_leader {
+            let mut replica_state = self.handle().replica_state();
+            let elected = timeout(
+                self.context.limit(LEADER_WAIT_MAX),
+                replica_state.wait_for(|replica_state| replica_state.leader.is_some()),
+            );
+            elected.await.map(drop).map_err(|_| no_leader())?;
+        }
+        if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
+            return Ok(entered(sender));
+        }
+        // The user may be newer than the state of this node.
+        Box::pin(self.try_catch_up()).await;
+        self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
     }
 
     /// Establishes who a caller is to the keys of this group. It joins the prefixes of its user, etcd's users here, and the guard of group 1.

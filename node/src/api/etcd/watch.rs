@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::{StreamExt as _, stream::BoxStream};
 use prost::Message as _;
 use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken};
-use raftdeck_shared::etcd::etcdserverpb::{
-    self as pb, watch_create_request::FilterType, watch_request::RequestUnion, watch_server,
+use raftdeck_shared::{
+    etcd::etcdserverpb::{self as pb, watch_create_request::FilterType, watch_request::RequestUnion, watch_server},
+    task,
 };
 use tokio::{
     sync::{Notify, mpsc},
-    task::spawn_blocking,
     time::{Instant, MissedTickBehavior, interval_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -89,7 +89,7 @@ impl watch_server::Watch for Store {
             responses,
             reports_all: false,
         };
-        tokio::spawn(stream.run(request.into_inner(), needs_leader));
+        task::spawn(stream.run(request.into_inner(), needs_leader));
         let mut response = Response::new(ReceiverStream::new(outgoing).map(|(response, _)| response).boxed());
         response.extensions_mut().insert(bulky);
         Ok(response)
@@ -336,7 +336,7 @@ impl Stream {
             let events = events.into_iter().map(event).collect();
             if let Some(bytes_max) = fragment_bytes { fragments(events, bytes_max) } else { vec![events] }
         };
-        let parts = if is_large { spawn_blocking(convert).await.map_err(|_| Gone)? } else { convert() };
+        let parts = if is_large { task::spawn_blocking(convert).await.map_err(|_| Gone)? } else { convert() };
         let mut parts = parts.into_iter().peekable();
         while let Some(events) = parts.next() {
             self.send(pb::WatchResponse { events, fragment: parts.peek().is_some(), ..whole.clone() }).await?;

@@ -7,8 +7,9 @@ use raftdeck_protocol::{
     bulk::{Counts, Run},
     dependents,
 };
-use raftdeck_shared::wire::{
-    BulkReply, BulkRequest, RetryDependentsRequest, RetryRequest, bulk_actions_server::BulkActions,
+use raftdeck_shared::{
+    task,
+    wire::{BulkReply, BulkRequest, RetryDependentsRequest, RetryRequest, bulk_actions_server::BulkActions},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -86,7 +87,7 @@ impl BulkService {
     ) -> Response<Replies> {
         let (replies, stream) = mpsc::channel(1);
         let mut stop = self.stop.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let interrupted = |why: &str| Err(Status::unknown(format!("{why}; a part of the action may be done")));
             let outcome = tokio::select! {
                 outcome = action => outcome,

@@ -37,7 +37,7 @@ mod workers;
 
 use std::sync::Arc;
 
-use raftdeck_shared::client::Client;
+use raftdeck_shared::{client::Client, task};
 use tokio::sync::watch;
 
 pub(super) use self::{
@@ -61,16 +61,16 @@ pub(super) fn start(parts: &[GroupParts], client: &Client, stop: &watch::Receive
     let peers = Arc::new(Peers::new(client, groups.len()));
     let forwarder = Forwarder { router: Router::new(Arc::clone(&groups)), peers };
     for group in groups.iter() {
-        tokio::spawn(waiters::wake_until_stop(Arc::clone(group), stop.clone()));
+        task::spawn(waiters::wake_until_stop(Arc::clone(group), stop.clone()));
     }
     for group in groups.iter().skip(1) {
-        tokio::spawn(Outbox { group: Arc::clone(group), forwarder: forwarder.clone() }.send_forever());
+        task::spawn(Outbox { group: Arc::clone(group), forwarder: forwarder.clone() }.send_forever());
     }
     for group in groups.iter() {
-        tokio::spawn(across::diagnosis::follow_leader(forwarder.clone(), Arc::clone(group)));
+        task::spawn(across::diagnosis::follow_leader(forwarder.clone(), Arc::clone(group)));
     }
     if groups.len() > 2 {
-        tokio::spawn(trim::trim_forever(forwarder.clone()));
+        task::spawn(trim::trim_forever(forwarder.clone()));
     }
     forwarder
 }

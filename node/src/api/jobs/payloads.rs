@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
 use raftdeck_protocol::LocalGroup as _;
 use raftdeck_replica::scheduler::give_back;
+use raftdeck_shared::task;
 use tonic::Status;
 use tracing::warn;
 
@@ -65,7 +66,7 @@ pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resul
         (missed, reads_ahead)
     };
     if let Some(last) = jobs.last().filter(|_| reads_ahead) {
-        tokio::spawn(read_ahead(Arc::clone(group), last.clone()));
+        task::spawn(read_ahead(Arc::clone(group), last.clone()));
     }
     if !missed.is_empty() {
         let stored = read_payloads(group, missed).await;

@@ -25,6 +25,7 @@ use raftdeck_replica::group::{self, Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     operations::OperationRequest as _,
+    task,
     wire::{self, answer::Outcome, call},
 };
 use tokio::{
@@ -108,7 +109,7 @@ pub(crate) fn serve<F: Frame>(
     stop: Option<watch::Receiver<bool>>,
 ) -> Answers {
     let (frames, answers) = mpsc::channel(FRAMES_WAITING_MAX);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let ask_to_end = async {
             if let Some(mut stop) = stop {
                 let _ = stop.wait_for(|stop| *stop).await; // Fails if the node has stopped.

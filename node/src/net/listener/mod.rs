@@ -19,6 +19,7 @@ mod turns;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
+use raftdeck_shared::task;
 use rustix::process::{Resource, getrlimit};
 use tokio::{
     net::TcpListener,
@@ -107,7 +108,7 @@ async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop:
     let room = Arc::new(slots.waiting_room());
     let (slots, mut stops) = (Arc::new(slots), stop.clone());
     let (ready, mut accepted) = mpsc::channel(CONNECTIONS_MAX);
-    tokio::spawn(accept_all(listener, services.gate.clone(), services.takes_http1, ready));
+    task::spawn(accept_all(listener, services.gate.clone(), services.takes_http1, ready));
     let (mut served, mut turns) = (JoinSet::new(), Turns::default());
     loop {
         let next = tokio::select! {

@@ -7,6 +7,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
+use raftdeck_shared::task;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -56,7 +57,7 @@ pub(super) async fn accept_all(
             oldest.abort();
         }
         let (ready, gate) = (ready.clone(), gate.clone());
-        let waiting = tokio::spawn(async move {
+        let waiting = task::spawn(async move {
             let speaks = async {
                 // The probe of a load balancer sends nothing, and is no failed handshake.
                 let speaks =

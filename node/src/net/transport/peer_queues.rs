@@ -12,7 +12,7 @@ use std::{
 use raftdeck_host::address_book::AddressBook;
 use raftdeck_raft::{Body, Envelope, GroupId, Membership, NodeId};
 use raftdeck_replica::codec::message::encode;
-use raftdeck_shared::wire;
+use raftdeck_shared::{task, wire};
 use tokio::sync::mpsc;
 
 use super::{Me, links::Links, sender};
@@ -110,9 +110,9 @@ impl Streams {
                 }
                 let peer = || (to, Arc::clone(book));
                 let (messages, waiting) = mpsc::channel(QUEUE_MAX);
-                tokio::spawn(sender::run(me.clone(), peer(), Arc::clone(links), Arc::clone(handles), waiting));
+                task::spawn(sender::run(me.clone(), peer(), Arc::clone(links), Arc::clone(handles), waiting));
                 let (chunks, waiting) = mpsc::channel(CHUNKS_MAX);
-                tokio::spawn(sender::run_chunks(me.clone(), peer(), Arc::clone(links), waiting));
+                task::spawn(sender::run_chunks(me.clone(), peer(), Arc::clone(links), waiting));
                 Some(place.insert(Lanes { used_at: Instant::now(), messages, chunks }))
             }
         }

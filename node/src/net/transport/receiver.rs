@@ -13,6 +13,7 @@ use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_replica::codec::{membership, message::decode};
 use raftdeck_shared::{
     cluster::{check_address, check_name},
+    task,
     wire::{
         self, DiskSpace,
         peer_frame::Frame,
@@ -128,7 +129,7 @@ impl Peer for Receiver {
         // The answer stream lives as long as the reader: its end tells the peer that this node is gone.
         let (alive, gone) = tokio::sync::mpsc::channel(1);
         let (links, handles, me) = (Arc::clone(&self.links), Arc::clone(&self.handles), self.me.node);
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(why) = read(frames, (from, storage, me), &links, &handles, &config).await {
                 debug!("stream of {from} ended: {why}");
             }

@@ -16,6 +16,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
     client::{Credentials, Dial, NotConnected},
+    task,
     wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
 };
 use tokio::{
@@ -200,7 +201,7 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
 fn delayed(frames: mpsc::Sender<wire::PeerFrame>, delay: Duration) -> mpsc::Sender<wire::PeerFrame> {
     let (entrance, entered) = mpsc::channel(FRAMES_WAITING_MAX);
     let travel = move |frame| sleep(delay).map(|()| frame);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let mut arrivals = ReceiverStream::new(entered).map(travel).buffered(FRAMES_DELAYED_MAX);
         while let Some(frame) = arrivals.next().await {
             if frames.send(frame).await.is_err() {

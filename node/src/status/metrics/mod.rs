@@ -18,6 +18,7 @@ use hyper::{
     Request, Response, StatusCode, body::Incoming, header::CONTENT_TYPE, server::conn::http1, service::service_fn,
 };
 use hyper_util::rt::TokioIo;
+use raftdeck_shared::task;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::AbortHandle,
@@ -60,7 +61,7 @@ pub(crate) async fn serve(listener: TcpListener, source: Source) {
         {
             oldest.abort();
         }
-        open.push_back(tokio::spawn(serve_one(stream, source.clone())).abort_handle());
+        open.push_back(task::spawn(serve_one(stream, source.clone())).abort_handle());
     }
 }
 

@@ -11,7 +11,7 @@ use raftdeck_control::{
     cluster::Target,
     launch::{Folder, Log},
 };
-use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::NodeId, wire::ProcessLogRequest};
+use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::NodeId, task, wire::ProcessLogRequest};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use super::{
@@ -81,7 +81,7 @@ impl Rpc {
         let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
         let has_tls = self.reader.target.has_tls();
         let stream = streams::watch_and_notify(slot, channel, has_tls, self.sender.clone(), connected);
-        let watch = tokio::spawn(join3(stream, keys, journal)).abort_handle();
+        let watch = task::spawn(join3(stream, keys, journal)).abort_handle();
         let mut connections = self.connections.lock().expect("no holder panics");
         match connections.get_mut(slot.0) {
             Some(before) => std::mem::replace(before, watch).abort(),
@@ -171,7 +171,7 @@ impl Rpc {
         work: impl FnOnce(&Folder, &NodeEntry) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let folder = self.reader.target.folder.clone().ok_or("the files of this node are not on this machine")?;
-        let work = tokio::task::spawn_blocking(move || {
+        let work = task::spawn_blocking(move || {
             let folder = Folder::open(&folder.dir)?;
             let entry = folder.file.nodes.iter().find(|entry| entry.id == node).cloned();
             work(&folder, &entry.ok_or("this node does not run in the folder of the cluster")?)
@@ -187,6 +187,6 @@ impl Rpc {
     /// Sends an answer to the event loop.
     fn answer(&self, work: impl Future<Output = Body> + Send + 'static) {
         let rpc = self.clone();
-        tokio::spawn(async move { rpc.send(work.await).await });
+        task::spawn(async move { rpc.send(work.await).await });
     }
 }

@@ -1,6 +1,7 @@
 //! The certificates in the folder that the cluster file names, on this machine.
 
 use raftdeck_control::read::certificates::{Listed, listed};
+use raftdeck_shared::task;
 
 use super::{
     declaration::{Does, FormSpec, List, Word, on},
@@ -29,6 +30,6 @@ async fn read(reader: Reader, _: Request) -> Answer {
     let tls = file.tls.as_ref().ok_or("the cluster has no TLS")?;
     let folder = tls.folder(&reader.target.location.cluster_file("certificates")?);
     let state = folder.display().to_string();
-    let all = tokio::task::spawn_blocking(move || listed(&folder)).await??;
+    let all = task::spawn_blocking(move || listed(&folder)).await??;
     Ok(Table { state, ..all.iter().map(Listed::row).collect() })
 }

@@ -11,6 +11,7 @@ use std::{
 use raftdeck_scenario::{statement::RequestState, world::Answer};
 use raftdeck_shared::{
     client::{Channel, Credentials, admin, jobs},
+    task,
     wire::{
         Ack, AckRequest, ClaimRequest, LeaseRef, MembersRequest, NewJob, OpenSessionRequest, SessionCall,
         SubmitRequest, TransferLeadershipRequest,
@@ -251,7 +252,7 @@ impl Clients {
         async move {
             let _running = running;
             // It may start a process, which blocks. It has a runtime of its own, because it may outlive that of the scenario.
-            let run = tokio::task::spawn_blocking(move || {
+            let run = task::spawn_blocking(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
                 runtime.map_err(|error| error.to_string())?.block_on(command.run(&target))
             });

@@ -22,6 +22,7 @@ use raftdeck_scenario::{
     statement::{Line, Statement},
     world::Stop,
 };
+use raftdeck_shared::task;
 
 use self::real::Real;
 use crate::{cluster::Target, verbs::Verbs};
@@ -52,7 +53,7 @@ pub async fn play(
             player.run(command).map(drop).map_err(stopped)
         })
     };
-    tokio::task::spawn_blocking(run).await.map_err(|error| format!("the scenario crashed: {error}"))?
+    task::spawn_blocking(run).await.map_err(|error| format!("the scenario crashed: {error}"))?
 }
 
 /// Ends a scenario when it is dropped, and waits for that: else the scenario might start a node after the others were stopped.

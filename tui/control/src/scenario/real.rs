@@ -22,6 +22,7 @@ use raftdeck_shared::{
     client::Client,
     faults::TTL_MAX,
     ids::NodeId,
+    task,
     wire::{self, LinkFault, fault_spec::Fault},
 };
 use tokio::{runtime::Handle, task::AbortHandle};
@@ -392,7 +393,7 @@ async fn submit_load(client: Arc<Client>, each: Duration) {
         let job = wire::NewJob { handler: "echo".into(), payload: "load".into(), ..wire::NewJob::default() };
         let client = Arc::clone(&client);
         // A submit that waits for a leader does not delay the next one.
-        tokio::spawn(async move { client.submit(job, CALL_WITHIN).await });
+        task::spawn(async move { client.submit(job, CALL_WITHIN).await });
     }
 }
 

@@ -14,6 +14,7 @@ use raftdeck_shared::{
     client::Revived,
     operations::OperationRequest as _,
     query::Query,
+    task,
     wire::{self, call::Request, forward_request::Method},
 };
 use tonic::Status;
@@ -68,7 +69,7 @@ impl Host for Forwarder {
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(work);
+        task::spawn(work);
     }
 
     async fn transmit<R: PeerRequest>(
