@@ -2,6 +2,8 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use raftdeck_types::ordered::Order as _;
+
 use crate::{
     query::error_pattern,
     wire::{JobGroup, JobSummary},
@@ -28,7 +30,7 @@ impl JobSummary {
 
     /// The largest group first.
     pub fn sort(&mut self) {
-        self.groups.sort_by_key(|group| Reverse(group.jobs));
+        self.groups.order_by_key(|group| Reverse(group.jobs));
     }
 
     /// The number of jobs that are in none of its first `groups` groups.

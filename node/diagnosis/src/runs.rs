@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::{HistoryKind, Job, JobId, JobState, Name};
 use raftdeck_shared::wire::Problem;
+use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     kind::Kind,
@@ -55,7 +56,7 @@ impl Runs {
         let next: Vec<JobId> = jobs.begun_after(JobId(self.last_job)).take(VISITED_MAX).collect();
         self.last_job = next.get(VISITED_MAX - 1).map_or(0, |id| id.0);
         let stuck = report.known.iter().filter(|problem| Kind::of(problem) == Kind::JobStuck);
-        let known: BTreeMap<JobId, u64> = stuck.map(|problem| (JobId(problem.job), problem.since_ms)).collect();
+        let known: BTreeMap<JobId, u64> = stuck.map(|problem| (JobId(problem.job), problem.since_ms)).collect_map();
 
         self.has_long_runs = false;
         let mut suspects = Vec::new();

@@ -16,6 +16,7 @@ use std::{
 use raftdeck_raft::{Membership, NodeId};
 use raftdeck_replica::codec::membership;
 use raftdeck_shared::{cluster::ClusterFile, wire::MemberAddress};
+use raftdeck_types::ordered::Collect as _;
 
 /// Most unknown nodes: those that connected, but are neither in the cluster file nor members.
 const UNKNOWN_MAX: usize = 64;
@@ -44,7 +45,7 @@ impl AddressBook {
     /// The nodes of a cluster file.
     #[must_use]
     pub fn of(cluster: &ClusterFile) -> AddressBook {
-        let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect();
+        let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect_map();
         AddressBook { allow_remote: cluster.is_remote_allowed(), file, learnt: Mutex::default() }
     }
 
@@ -59,7 +60,7 @@ impl AddressBook {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         learnt.members = membership.members();
         let addresses = membership.addresses.iter();
-        learnt.from_log = addresses.filter_map(|(n, bytes)| Some((*n, membership::address(*n, bytes)?))).collect();
+        learnt.from_log = addresses.filter_map(|(n, bytes)| Some((*n, membership::address(*n, bytes)?))).collect_map();
     }
 
     /// Takes the address of a node that connected.
@@ -108,7 +109,7 @@ impl AddressBook {
     /// Takes the addresses that administrators have changed, as the log has them.
     pub fn follow_moves(&self, stored: &BTreeMap<NodeId, Vec<u8>>) {
         let moved = stored.iter().filter_map(|(node, bytes)| Some((*node, membership::address(*node, bytes)?)));
-        self.learnt.lock().expect("no holder panics").moved = moved.collect();
+        self.learnt.lock().expect("no holder panics").moved = moved.collect_map();
     }
 
     /// The addresses that an administrator has given a node.
@@ -135,7 +136,7 @@ impl AddressBook {
     pub fn known(&self) -> Vec<MemberAddress> {
         let learnt = self.learnt.lock().expect("no holder panics");
         let sources = [&self.file, &learnt.moved, &learnt.from_log, &learnt.from_hello];
-        let nodes: BTreeSet<NodeId> = sources.into_iter().flat_map(BTreeMap::keys).copied().collect();
+        let nodes: BTreeSet<NodeId> = sources.into_iter().flat_map(BTreeMap::keys).copied().collect_set();
         nodes.into_iter().filter_map(|node| self.choose(&learnt, node)).cloned().collect()
     }
 

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind, Term};
+use raftdeck_types::ordered::Collect as _;
 
 use crate::{Epoch, Group, Move, Placement, Report};
 
@@ -76,7 +77,7 @@ impl Steward {
         let ready = heard().filter(|(_, view)| {
             !view.damaged && !view.needs_snapshot && view.matched >= previous_commit.max(raft.log().membership_index())
         });
-        let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
+        let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect_set();
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
         let next = self.next_membership(current, &wanted, &ready);
@@ -87,7 +88,7 @@ impl Steward {
         // Only a new row interrupts a refill. The wanted leader may have handed over because it cannot make a snapshot.
         let refilled = heard()
             .filter(|(node, view)| view.needs_snapshot || (self.refilled.contains(node) && !ready.contains(node)));
-        self.refilled = refilled.map(|(node, _)| node).collect();
+        self.refilled = refilled.map(|(node, _)| node).collect_set();
         let stays = !self.refilled.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {
             Some(&node) if now_ms >= self.transfer_after_ms && !stays => {
@@ -110,7 +111,7 @@ impl Steward {
             current.voters.contains(node)
                 || (ready.contains(node) && current.learners.get(node).is_some_and(|l| l.storage.is_some()))
         };
-        let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect();
+        let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect_set();
         let has_quorum = voters.intersection(ready).count() > voters.len() / 2;
         if has_quorum && voters.len() >= current.voters.len().min(wanted.len()) {
             for node in voters.difference(&current.voters) {

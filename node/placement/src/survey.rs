@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId, Raft, RoleKind, Term};
+use raftdeck_types::ordered::Collect as _;
 
 use crate::{Group, Observed, Op, Report, Table, Zone, plan};
 
@@ -35,7 +36,7 @@ impl Survey {
         if raft.role() != RoleKind::Leader || !raft.in_touch() || led_ms <= silent_after_ms {
             return None;
         }
-        let heard: BTreeMap<_, _> = raft.followers().map(|(node, view)| (node, view.heard_ticks_ago)).collect();
+        let heard: BTreeMap<_, _> = raft.followers().map(|(node, view)| (node, view.heard_ticks_ago)).collect_map();
         let members = raft.membership().members();
         let others = members.iter().chain(table.nodes.keys()).filter(|node| **node != raft.id());
         let silent = others.filter_map(|node| {
@@ -43,7 +44,7 @@ impl Survey {
             // The time is rounded, so that the survey stays the same while nothing happens.
             (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
         });
-        let observed = Observed { silent_ms: silent.collect(), ..Observed::default() };
+        let observed = Observed { silent_ms: silent.collect_map(), ..Observed::default() };
         let members = members.into_iter().collect();
         Some(Survey {
             term: raft.term(),

@@ -10,6 +10,7 @@ use raftdeck_shared::{
     groups::GroupSet,
     wire::{AwaitJobsRequest, ClaimReply, ClaimRequest, call::Request},
 };
+use raftdeck_types::ordered::Order as _;
 use tonic::Status;
 
 use crate::{Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
@@ -56,7 +57,7 @@ pub async fn claim<H: Host>(
         _ => Ok(ClaimReply::default()),
     };
     prospects.retain(|(_, prospect)| *prospect != Prospect::Idle);
-    prospects.sort_by_key(|(_, prospect)| *prospect);
+    prospects.order_by_key(|(_, prospect)| *prospect);
     for (group, prospect) in prospects {
         // A claim that is sent again gets what it has got there, and nothing else.
         if prospect == Prospect::Done {

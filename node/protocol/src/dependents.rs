@@ -14,6 +14,7 @@ use raftdeck_shared::{
     groups::GroupSet,
     wire::{self, BulkReply},
 };
+use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -140,7 +141,7 @@ pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId])
         done: retried.len() as u64,
         refused: refused.len() as u64,
         dependents: retried.iter().take(DEPENDENTS_MAX).map(|id| id.0).collect(),
-        refusals: refused.into_iter().take(REFUSALS_MAX).map(|(id, why)| (id.0, why)).collect(),
+        refusals: refused.into_iter().take(REFUSALS_MAX).map(|(id, why)| (id.0, why)).collect_map(),
         ..BulkReply::default()
     })
 }

@@ -21,6 +21,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftdeck_types::ordered::Collect as _;
+
 use crate::{
     Body, Cause, EntryKind, Index, NodeId, Observation, Raft, RoleKind, Sending, StorageId, Term, VoteRefusal,
     message::VoteRequest,
@@ -47,7 +49,7 @@ impl Node {
         if self.log.last().0 > Index(0) {
             return BTreeSet::new();
         }
-        self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect()
+        self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect_set()
     }
 
     /// The first node that must still grant its pre-vote, although a majority has: see the last law above.

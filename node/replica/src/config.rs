@@ -15,6 +15,7 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, QueueSettings, RetentionScope, SettingDifference},
     wire::NodeConfig,
 };
+use raftdeck_types::ordered::Collect as _;
 
 use crate::group::Guard;
 
@@ -226,7 +227,7 @@ impl ConfigSources {
     #[must_use]
     pub fn missing_handlers(&self) -> BTreeSet<&str> {
         let of_peers = self.connected().flat_map(|(_, peer)| &peer.report.handlers).map(String::as_str);
-        of_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect()
+        of_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect_set()
     }
 
     /// Compares this node's file with the log. Without settings there, it is at fault unless its settings are the most common ones.

@@ -12,6 +12,7 @@ use raftdeck_shared::{
     cluster::check_name,
     wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
 };
+use raftdeck_types::ordered::Collect as _;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
@@ -145,8 +146,8 @@ fn grant(asked: &wire::Grant) -> Result<Grant, String> {
         asked.all_roles().iter().map(|role| role.parse().map_err(|expected| format!("role is {role:?}, {expected}")));
     let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,
-        queues: queues.iter().map(Into::into).collect(),
-        key_prefixes: key_prefixes.iter().cloned().collect(),
+        queues: queues.iter().map(Into::into).collect_set(),
+        key_prefixes: key_prefixes.iter().cloned().collect_set(),
     };
     // A program that reads a user and changes only `role` must not leave it with its old roles.
     if !asked.role.is_empty() && asked.role.parse().ok() != Some(grant.main_role()) {

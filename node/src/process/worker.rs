@@ -17,6 +17,7 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ExecutorSettings, check_name},
     system, task,
 };
+use raftdeck_types::ordered::Collect as _;
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
 
@@ -68,7 +69,7 @@ impl Worker {
         let client = Client::with_credentials(credentials, file.nodes.iter().map(|node| node.api.to_string()))?;
         let executor = Executor {
             name: name.clone(),
-            labels: self.labels.iter().flatten().cloned().collect(),
+            labels: self.labels.iter().flatten().cloned().collect_map(),
             registers: true,
             client: Arc::new(client),
             settings: ExecutorSettings { concurrency: self.concurrency, ..file.executor },

@@ -11,7 +11,7 @@ use raftdeck_replica::{
     scheduler::{Budget, Pacing, Settings},
 };
 use raftdeck_shared::cluster::ClusterFile;
-use raftdeck_types::duration::millis;
+use raftdeck_types::{duration::millis, ordered::Collect as _};
 use tokio::{sync::watch, time::Instant};
 
 use super::config::SharedConfig;
@@ -43,7 +43,11 @@ impl Setup {
             election_ticks_min: self.ticks(timing.election_min_ms),
             election_ticks_max: self.ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
-            witnesses: nodes.iter().filter(|node| node.joins && group == GroupId::FIRST).map(|node| node.id).collect(),
+            witnesses: nodes
+                .iter()
+                .filter(|node| node.joins && group == GroupId::FIRST)
+                .map(|node| node.id)
+                .collect_set(),
             ..Config::new(self.node, self.storage, bootstrap, seed)
         };
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());

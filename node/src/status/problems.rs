@@ -29,7 +29,10 @@ use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
     wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
-use raftdeck_types::duration::millis;
+use raftdeck_types::{
+    duration::millis,
+    ordered::{Collect as _, Order as _},
+};
 use tokio::{
     net::lookup_host,
     task::{JoinHandle, spawn_blocking},
@@ -99,7 +102,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         context.problems.leaders().wants_workers =
             watches.len() > 1 && watches.iter().any(|watch| watch.scan.needs_other_groups());
 
-        queues.sort_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
+        queues.order_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
         queues.truncate(LED_QUEUES_MAX);
         *context.led_queues.lock().expect("no holder panics") = queues;
         sleep(SAMPLE_INTERVAL).await;
@@ -135,7 +138,7 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
     let own = file.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
     Executors {
         names: context.book.members().into_iter().map(|member| member.name).collect(),
-        handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect(),
+        handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect_set(),
     }
 }
 
@@ -157,7 +160,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
         pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
         median_commit_ms: unintended_ms(context.latencies.commit.statistics()),
-        median_round_trips_ms: context.book.known().iter().filter_map(|peer| round_trip(peer.node)).collect(),
+        median_round_trips_ms: context.book.known().iter().filter_map(|peer| round_trip(peer.node)).collect_map(),
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
         backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),

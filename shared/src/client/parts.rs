@@ -1,5 +1,7 @@
 //! Splits an operation by group, and merges the replies of the groups.
 
+use raftdeck_types::ordered::Order as _;
+
 use super::ClientError;
 use crate::{
     groups::GroupSet,
@@ -68,7 +70,7 @@ pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
 
 fn arrange<T>(items: &mut Vec<T>, places: impl Iterator<Item = usize>) {
     let mut placed = Vec::from_iter(places.zip(items.drain(..)));
-    placed.sort_by_key(|(place, _)| *place);
+    placed.order_by_key(|(place, _)| *place);
     items.extend(placed.into_iter().map(|(_, item)| item));
 }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::OptionFuture, stream};
+use raftdeck_types::ordered::Collect as _;
 use tonic::Code;
 
 use super::{Channel, Client, ClientError, attempts::Deadline};
@@ -43,7 +44,7 @@ impl Revived {
     fn of(reply: wire::BulkReply) -> Revived {
         Revived {
             retried: reply.dependents.into_iter().map(JobId).collect(),
-            refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect(),
+            refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect_map(),
         }
     }
 }
@@ -150,7 +151,7 @@ impl Client {
             }
             requests.extend(page.more.then_some((group, wire::ListRequest { before_id: page.next_before, ..request })));
         }
-        let mut level = BTreeSet::from_iter(parents.iter().map(|id| format!("job {id}")));
+        let mut level = parents.iter().map(|id| format!("job {id}")).collect_set();
         if waiting.keys().any(|name| name.starts_with("batch ")) {
             for id in parents {
                 level.extend(self.get(*id, 0, within).await?.job.iter().flat_map(wire::Job::awaited_as));
@@ -158,7 +159,7 @@ impl Client {
         }
         let mut revived = Revived::default();
         while !level.is_empty() {
-            let children = BTreeSet::from_iter(level.iter().filter_map(|name| waiting.get(name)).flatten().copied());
+            let children = level.iter().filter_map(|name| waiting.get(name)).flatten().copied().collect_set();
             let children = Vec::from_iter(children.into_iter().filter_map(|id| Some((id, own_names.get(&id)?.0))));
             let retries = Vec::from_iter(children.into_iter().map(|(id, is_blocked)| {
                 let retry = OptionFuture::from(

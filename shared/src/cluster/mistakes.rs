@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use raftdeck_types::ordered::Order as _;
 use serde::Deserialize as _;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 
@@ -41,7 +42,7 @@ impl ClusterFile {
                 return Ok(file);
             }
         }
-        mistakes.sort_by_key(|mistake| mistake.line);
+        mistakes.order_by_key(|mistake| mistake.line);
         Err(mistakes)
     }
 }

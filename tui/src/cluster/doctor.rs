@@ -18,6 +18,7 @@ use raftdeck_shared::{
     plain::plain,
     system, version,
 };
+use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use serde_json::json;
 
@@ -81,7 +82,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     ]);
     if is_printed {
         let sections = files.iter().map(|(name, text)| format!("==> {name} <==\n{text}"));
-        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect();
+        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect_map();
         let json = json!({ "contents": contents, "problems": diagnosis::to_json(&findings), "sqlite": builds });
         return out.print(&json, || Vec::from_iter(sections).join("\n"));
     }

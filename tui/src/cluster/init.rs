@@ -28,6 +28,7 @@ use raftdeck_shared::{
     groups::GROUPS_MAX,
     identity::Role,
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use super::cert;
@@ -120,7 +121,7 @@ fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
         });
     }
     drop(sender);
-    std::iter::from_fn(|| found.recv_timeout(LOOKUP_TIMEOUT).ok()).collect()
+    std::iter::from_fn(|| found.recv_timeout(LOOKUP_TIMEOUT).ok()).collect_set()
 }
 
 /// Returns the name and the role of each client of the old cluster.
@@ -257,7 +258,7 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
         file.nodes.iter().map(|node| format!("     {}\n", line(node, &node.name))).collect()
     };
     let ports = |port: &dyn Fn(&NodeEntry) -> Vec<u16>| {
-        let ports = BTreeSet::from_iter(file.nodes.iter().flat_map(port));
+        let ports = file.nodes.iter().flat_map(port).collect_set();
         Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
     };
     let copy = each(&|node, name| {

@@ -15,6 +15,7 @@ use raftdeck_control::{
     launch::{Folder, Log},
 };
 use raftdeck_shared::plain::plain;
+use raftdeck_types::ordered::Order as _;
 use serde::Serialize;
 
 use crate::Out;
@@ -97,7 +98,7 @@ fn is_time(word: &str) -> bool {
 
 /// Sorts lines of several logs by time; those of one log keep their order.
 fn merge(mut lines: Vec<Line>) -> Vec<Line> {
-    lines.sort_by(|a, b| a.time.cmp(&b.time));
+    lines.order_by(|a, b| a.time.cmp(&b.time));
     lines
 }
 

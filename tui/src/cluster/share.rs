@@ -14,7 +14,7 @@ use raftdeck_control::{
     },
 };
 use raftdeck_shared::wire::{FreeShareRequest, Share, ShareUsage};
-use raftdeck_types::size;
+use raftdeck_types::{ordered::Order as _, size};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug, Args)]
@@ -204,7 +204,7 @@ impl Execute for List {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let mut users = context.target()?.client_of_caller()?.shares(CALL_WITHIN).await?;
-        users.sort_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
+        users.order_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
         context.out.print(&json!({ "shares": Value::from_iter(users.iter().map(to_json)) }), || {
             if users.is_empty() {
                 return "no user has a share or holds anything".into();

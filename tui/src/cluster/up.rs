@@ -3,10 +3,7 @@
 //! After `up` every node of the folder runs: nodes that are running are left alone, the others are started. A call that
 //! contradicts the cluster file is refused.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -28,6 +25,7 @@ use raftdeck_shared::{
     cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings},
     groups::GROUPS_MAX,
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
 use super::{cert, status};
@@ -278,7 +276,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
             );
         }
     }
-    let zones = file.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
+    let zones = file.nodes.iter().map(|node| &node.zone).collect_set().len();
     if let Some(wanted) = args.zones.filter(|wanted| usize::from(*wanted) != zones) {
         return Err(
             format!("this cluster has {}, not {wanted}; use `raftdeck add --zone`", count(zones, "zone")).into()

@@ -27,6 +27,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::{Observation, Topic, observation::What},
 };
+use raftdeck_types::ordered::Collect as _;
 use raftdeck_world::world::fact::{NodeMsg, Slot};
 use serde::Serialize;
 use tokio::{
@@ -86,7 +87,7 @@ impl Streams {
                 tasks.spawn(streams::watch(Slot(at), channel, target.has_tls(), sender.clone()));
             }
         }
-        let names = target.members.iter().filter_map(|member| Some((member.id?, member.name.clone()?))).collect();
+        let names = target.members.iter().filter_map(|member| Some((member.id?, member.name.clone()?))).collect_map();
         let (members, lost) = (target.members.clone(), BTreeSet::new());
         (Streams { members, names, topics, lost, inbox, waiting: BTreeMap::new(), arrived: 0, _tasks: tasks }, sender)
     }

@@ -45,6 +45,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
 };
+use raftdeck_types::ordered::Order as _;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
@@ -382,7 +383,7 @@ fn replicas(view: &View) -> Vec<Source> {
     rows.retain(|(_, status)| status.last > 0 && !status.second_copy && !only(status).lacks_state);
     let mut asked =
         Vec::from_iter(rows.into_iter().flat_map(|(row, status)| [(row, status, false), (row, status, true)]));
-    asked.sort_by_key(|(_, status, is_partial)| (Reverse((status.generation, log_end(status))), *is_partial));
+    asked.order_by_key(|(_, status, is_partial)| (Reverse((status.generation, log_end(status))), *is_partial));
     let sources = asked.into_iter().map(|(row, status, without_corrupt_jobs)| Source {
         name: row.name(),
         api: row.member.api.clone(),
@@ -424,7 +425,7 @@ fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
 /// The followers with the most complete log first, and the leader last.
 fn in_order(members: &MembersReply) -> Vec<&Member> {
     let mut order: Vec<&Member> = members.members.iter().filter(|member| !member.damaged).collect();
-    order.sort_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
+    order.order_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
     order
 }
 

@@ -20,6 +20,7 @@ use raftdeck_control::{
     signals::Signals,
 };
 use raftdeck_shared::{client::Credentials, cluster::Handler};
+use raftdeck_types::ordered::Collect as _;
 
 use crate::Out;
 
@@ -177,12 +178,12 @@ impl Cluster for Site {
     fn pids(&self) -> BTreeMap<String, u32> {
         if let Ok(folder) = self.folder() {
             let nodes = folder.file.nodes.iter();
-            return nodes.filter_map(|node| Some((node.name.clone(), folder.process(node)?.pid))).collect();
+            return nodes.filter_map(|node| Some((node.name.clone(), folder.process(node)?.pid))).collect_map();
         }
         let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
         let local = self.view.rows.iter().filter(|row| is_local(&row.member.api));
         let pids = local.filter_map(|row| Some((row.name(), row.status.as_ref()?.pid)));
-        pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect()
+        pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect_map()
     }
 
     fn data_dir(&self) -> Option<PathBuf> {

@@ -25,6 +25,7 @@ use raftdeck_control::{
 };
 use raftdeck_shared::groups::GROUPS_MAX;
 use raftdeck_sim::{ANY_GROUPS, Outcome, SwarmOptions, run_seeds, shrink};
+use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use super::simulation;
@@ -115,7 +116,7 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Fa
 }
 
 fn options(args: &Sim) -> SwarmOptions {
-    let only = args.only.as_ref().map(|only| only.iter().copied().collect::<BTreeSet<u32>>());
+    let only = args.only.as_ref().map(|only| only.iter().copied().collect_set());
     SwarmOptions {
         seconds: args.seconds,
         nodes: args.nodes.map(u64::from),

@@ -8,6 +8,7 @@ use base64::{
 use bytes::Bytes;
 use prost::Message;
 use raftdeck_keys::{Access, Auth, Password, Span, User};
+use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     SnapshotError::{self, Damaged},
@@ -100,7 +101,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
         let password = has_password
             .then(|| password(&user.password).ok_or(Damaged("a password is no hash of bcrypt")))
             .transpose()?;
-        auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect() });
+        auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect_set() });
     }
     for (_, value) in file.bucket("authRoles")?.into_iter().flatten() {
         let StoredRole { name, permissions } = decode(value)?;

@@ -2,10 +2,8 @@
 //!
 //! A key that the sweep has not reached keeps its earlier limits. Those are persisted, so a node that restarts opens the same jobs.
 
-use std::collections::BTreeSet;
-
 use raftdeck_machine::{Feature, Table};
-use raftdeck_types::{Name, scoped};
+use raftdeck_types::{Name, ordered::Collect as _, scoped};
 
 use super::{
     Jobs,
@@ -81,6 +79,6 @@ impl Jobs {
         let is_own = |line: &&Name| line.starts_with(prefix.as_str());
         let with_jobs = self.lines.after(after).take_while(is_own).take(most);
         let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(most);
-        BTreeSet::from_iter(with_jobs.chain(with_starts)).into_iter().take(most).cloned().collect()
+        with_jobs.chain(with_starts).collect_set().into_iter().take(most).cloned().collect()
     }
 }

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::{Claim, WaitingClaims};
 use raftdeck_machine::SessionCall;
 use raftdeck_raft::{Index, Raft, RoleKind};
+use raftdeck_types::ordered::Collect as _;
 
 use super::{
     Call, Op, Reply, State,
@@ -199,7 +200,7 @@ impl LongPolls {
             }
         };
         let ended = self.by_end.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
-        for ticket in BTreeSet::from_iter(ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket)) {
+        for ticket in ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket).collect_set() {
             self.take(ticket);
             replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply: Reply::NO_JOBS }), Err)));
         }

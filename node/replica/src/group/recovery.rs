@@ -12,6 +12,7 @@ use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recov
 use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
 use raftdeck_shared::cluster::ClusterSettings;
 use raftdeck_shared::identity::Role;
+use raftdeck_types::ordered::Collect as _;
 
 use super::{Command, Machine, Refused, Replica};
 
@@ -116,7 +117,7 @@ impl Order {
             // All nodes stay in the cluster. With a table, the steward gives them their votes.
             let old = &end.membership;
             let learner = |other| (other, Learner { promote: !has_table && old.is_voter(other), storage: None });
-            membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect();
+            membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect_map();
             membership.addresses.clone_from(&old.addresses);
         }
         Ok(LogStart {
@@ -136,7 +137,7 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
         ops.push(Op::Found(Origin { generation: own, id: 1 })); // The same on all nodes.
     }
     if group == GroupId::FIRST {
-        ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect()));
+        ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect_map()));
     }
     apply(machine, ops);
 }

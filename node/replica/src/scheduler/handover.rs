@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::NodeId;
+use raftdeck_types::ordered::Collect as _;
 use tracing::warn;
 
 use super::{context::Context, message::Message};
@@ -49,7 +50,7 @@ impl Handover {
     pub(super) fn follow(&mut self, cx: &mut Context, unfitness: Option<&str>) {
         self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
         let own = unfitness.map(|_| cx.raft().id());
-        cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect());
+        cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect_set());
         let (Some(why), Some(leader)) = (unfitness, cx.raft().leader()) else { return };
         if cx.leads() {
             self.step_aside(cx, why);

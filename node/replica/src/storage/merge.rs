@@ -6,6 +6,7 @@
 
 use raftdeck_jobs::JobId;
 use raftdeck_raft::{GroupId, Index, LogStart};
+use raftdeck_types::ordered::Order as _;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
@@ -137,7 +138,7 @@ impl Merge<'_> {
         storage_id: &str,
     ) -> Result<Installed, StorageError> {
         let mut donors = Vec::from_iter(sources.iter().filter(|source| !std::ptr::eq(*source, base)));
-        donors.sort_by_key(|donor| donor.head.as_ref().map_or(u64::MAX, |its| its.applied.abs_diff(head.applied)));
+        donors.order_by_key(|donor| donor.head.as_ref().map_or(u64::MAX, |its| its.applied.abs_diff(head.applied)));
         let donors = Vec::from_iter(donors.iter().map(|donor| &donor.conn));
 
         remove(self.scratch, INSTALLING)?;

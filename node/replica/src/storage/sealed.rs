@@ -16,6 +16,7 @@ use std::{io::Write, ops::Range};
 
 use bytes::Bytes;
 use raftdeck_raft::{Chunk, SnapshotId};
+use raftdeck_types::ordered::Order as _;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
@@ -181,7 +182,7 @@ fn unused_bytes(files: &dyn Files, name: &str) -> Result<Vec<Range<u64>>, Storag
         unused.push(own.start + list_end..own.end);
         trunk = number_at(&page, 0)?;
     }
-    unused.sort_unstable_by_key(|bytes| bytes.end);
+    unused.order_by_key(|bytes| bytes.end);
     Ok(unused)
 }
 

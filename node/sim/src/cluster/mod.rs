@@ -42,6 +42,7 @@ use raftdeck_replica::{
     storage::tasks::{LogTask, Task},
 };
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
+use raftdeck_types::ordered::Collect as _;
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use self::{
@@ -551,7 +552,7 @@ impl Cluster {
                 None
             }
         });
-        names.collect()
+        names.collect_set()
     }
 
     /// A number that changes with each start of a node.

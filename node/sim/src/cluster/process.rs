@@ -12,6 +12,7 @@ use raftdeck_replica::{
     storage::{StorageError, new_machine},
 };
 use raftdeck_shared::cluster::{ClusterFile, GroupSettings, KeySettings};
+use raftdeck_types::ordered::Collect as _;
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
@@ -94,7 +95,7 @@ impl Cluster {
             pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
         }
         let (budget, disk) = (self.budget(), self.disk_space(id));
-        let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect();
+        let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect_set();
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let ticks = |ms: u64| u32::try_from(ms * 1000 / self.tick_us).unwrap_or(u32::MAX);
         let config = Config {
@@ -173,7 +174,7 @@ impl Cluster {
     /// data directory that the others know.
     fn bootstrap(&self, storage: StorageId) -> Membership {
         let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.founded?)));
-        let storages: BTreeMap<NodeId, StorageId> = founders.collect();
+        let storages: BTreeMap<NodeId, StorageId> = founders.collect_map();
         let unbound = Membership::of(storages.keys().copied());
         let is_first = storages.values().any(|first| *first == storage);
         if self.options.bound && is_first { Membership { storages, ..unbound } } else { unbound }

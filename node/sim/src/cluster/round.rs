@@ -11,6 +11,7 @@ use raftdeck_replica::{
     storage::StorageError,
 };
 use raftdeck_scenario::messages::Traffic;
+use raftdeck_types::ordered::Collect as _;
 
 use super::{Cluster, Scheduled, event::ClusterEvent, network::traffic_of, tasks::Lane};
 use crate::violation::Violation;
@@ -190,7 +191,7 @@ impl Cluster {
         }
         let nodes = &self.nodes;
         let durable = |index: Index, term: Term| -> BTreeSet<NodeId> {
-            nodes.iter().filter(|(_, n)| n.disk.has(index, term)).map(|(id, _)| *id).collect()
+            nodes.iter().filter(|(_, n)| n.disk.has(index, term)).map(|(id, _)| *id).collect_set()
         };
         let memberships: Vec<&Membership> =
             nodes.values().filter_map(|n| Some(n.up.as_ref()?.scheduler.replica().raft().membership())).collect();

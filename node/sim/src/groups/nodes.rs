@@ -6,6 +6,7 @@
 use raftdeck_placement::{Table, Zone};
 use raftdeck_raft::{GroupId, Membership, NodeId};
 use raftdeck_replica::group::founding::founders;
+use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, rngs::StdRng};
 
 use crate::{
@@ -43,7 +44,7 @@ impl Nodes {
         (replicas, zones): (usize, u64),
         mut options: impl FnMut() -> Options,
     ) -> Nodes {
-        let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect();
+        let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect_map();
         let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
         let place = |group| {
             let table = Some(&first_table).filter(|_| groups > 1);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::NodeId;
+use raftdeck_types::ordered::Collect as _;
 
 use super::{Workload, operator::Operator};
 use crate::{
@@ -29,7 +30,7 @@ impl Cluster {
     pub(crate) fn members(&self) -> BTreeSet<NodeId> {
         let leader = self.leader().and_then(|id| self.replica(id));
         let members = leader.into_iter().flat_map(|replica| replica.raft().membership().members());
-        members.filter(|id| !self.is_off(*id)).collect()
+        members.filter(|id| !self.is_off(*id)).collect_set()
     }
 
     pub(crate) fn at_rest(&self) -> Result<(), String> {

@@ -7,6 +7,8 @@ use std::{
     thread,
 };
 
+use raftdeck_types::ordered::Order as _;
+
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
@@ -34,7 +36,7 @@ pub fn run_seeds(
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
         workers.into_iter().flat_map(|worker| worker.join().expect("a seed's panic is caught")).collect()
     });
-    outcomes.sort_by_key(|outcome| outcome.seed);
+    outcomes.order_by_key(|outcome| outcome.seed);
     outcomes
 }
 

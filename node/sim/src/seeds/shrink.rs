@@ -3,6 +3,8 @@
 
 use std::{collections::BTreeSet, mem::discriminant};
 
+use raftdeck_types::ordered::Collect as _;
+
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
@@ -14,7 +16,7 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
     let mut tries = 0;
     let mut fails_with = |only: &[u32]| {
         tries += 1;
-        let only = Some(only.iter().copied().collect());
+        let only = Some(only.iter().copied().collect_set());
         let outcome = run_seed(failed.seed, &SwarmOptions { only, ..options.clone() });
         (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(law))
     };
@@ -29,7 +31,7 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
                 .map(|(_, n)| *n)
                 .collect();
             match fails_with(&rest) {
-                None => return needed.into_iter().collect(),
+                None => return needed.into_iter().collect_set(),
                 Some(true) => {
                     smaller = Some(rest);
                     break;
@@ -46,5 +48,5 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
             None => part = part.div_ceil(2),
         }
     }
-    needed.into_iter().collect()
+    needed.into_iter().collect_set()
 }

@@ -4,6 +4,7 @@ use raftdeck_access::{Denial, Forwarded, Grant, Proof};
 use raftdeck_host::{address_book::AddressBook, clock::wall_ms};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire::Origin;
+use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::{Caller, denied};
@@ -84,8 +85,8 @@ fn read(origin: &Origin) -> Result<Forwarded, Status> {
     let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
     let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,
-        queues: origin.queues.iter().map(Into::into).collect(),
-        key_prefixes: origin.key_prefixes.iter().cloned().collect(),
+        queues: origin.queues.iter().map(Into::into).collect_set(),
+        key_prefixes: origin.key_prefixes.iter().cloned().collect_set(),
     };
     let token = origin.token_hash[..].try_into().ok().map(Proof::Token);
     let proof = token.or_else(|| origin.certified_role.parse().ok().map(Proof::Certificate));

@@ -8,6 +8,7 @@ use raftdeck_replica::{
     storage::{backup::CORRUPT_IDS_MAX, recovery::Kept},
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
+use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::GroupsService;
@@ -21,7 +22,7 @@ impl GroupsService {
         }
         let table = self.context.table.borrow();
         let nodes = table.iter().flat_map(|table| table.nodes().keys().copied());
-        let silent = nodes.filter(|node| !request.answering.contains(&node.0)).collect();
+        let silent = nodes.filter(|node| !request.answering.contains(&node.0)).collect_set();
         Ok(Recovery { group, node: NodeId(request.node), generation: request.generation, silent })
     }
 

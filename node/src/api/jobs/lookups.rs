@@ -12,6 +12,7 @@ use raftdeck_protocol::{
 };
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
+use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::{across::outbox, leader::Leader, operations::Details};
@@ -92,7 +93,7 @@ impl Leader {
             };
             (!is_readable).then_some(job)
         };
-        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect()
+        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect_set()
     }
 
     /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.

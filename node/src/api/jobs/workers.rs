@@ -5,6 +5,7 @@ use raftdeck_machine::Skipped;
 use raftdeck_protocol::unexpected;
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
+use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::{
@@ -23,7 +24,7 @@ impl Serve for wire::RegisterRequest {
         Ok(Op::Register(Register {
             worker: self.worker.into(),
             handlers: self.handlers.into_iter().map(Into::into).collect(),
-            labels: self.labels.into_iter().map(|label| (label.name.into(), label.capacity)).collect(),
+            labels: self.labels.into_iter().map(|label| (label.name.into(), label.capacity)).collect_map(),
             stopping: self.stopping,
         }))
     }
@@ -51,7 +52,7 @@ impl Serve for wire::QuietRequest {
 impl Serve for wire::ReportRequest {
     fn into_op(self) -> Result<Op, Status> {
         let wire::Progress { steps, done, total, log } = self.progress.unwrap_or_default();
-        let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect();
+        let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect_map();
         Ok(Op::Report(Report { lease: lease(self.lease)?, progress: Box::new(Progress { steps, done, total, log }) }))
     }
 

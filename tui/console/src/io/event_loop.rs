@@ -15,6 +15,7 @@ use raftdeck_control::{
     signals::{self, Signals},
     terminal_input,
 };
+use raftdeck_types::ordered::Collect as _;
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -142,7 +143,7 @@ pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec
         Body::Node(slot, NodeMsg::Snapshot(_)) => Some(*slot),
         _ => None,
     };
-    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect();
+    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect_set();
     let is_open = |slot: &Slot| !begun.contains(slot) && live.node(*slot).is_some_and(Node::connected);
     let is_before = |msg: &Msg| matches!(&msg.body, Body::Node(slot, _) if is_open(slot));
     let (before, behind): (Vec<Msg>, Vec<Msg>) = statuses.into_iter().partition(is_before);

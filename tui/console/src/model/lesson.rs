@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Statement};
 use raftdeck_shared::ids::NodeId;
+use raftdeck_types::ordered::Collect as _;
 
 use super::view::{Pane, View};
 use crate::world::fact::{Fact, Record};
@@ -236,7 +237,7 @@ impl Progress {
             Part::Look { view, pane, nodes } => {
                 let view = View::ALL.into_iter().find(|known| known.name() == view).unwrap_or_default();
                 let pane = Pane::ALL.into_iter().find(|known| Some(known.title().to_lowercase()) == pane);
-                self.look = Some((view, pane, nodes.into_iter().collect()));
+                self.look = Some((view, pane, nodes.into_iter().collect_set()));
                 return;
             }
             Part::Choice(letter, choice) => {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_shared::ids::GroupId;
-use raftdeck_types::{JobState, Role};
+use raftdeck_types::{JobState, Role, ordered::Order as _};
 
 use super::{Model, Source, view::View};
 use crate::{
@@ -196,7 +196,7 @@ impl Model {
         let is_whole = table.next.is_none() && listing.pages.is_empty();
         if is_whole && let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
             let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);
-            order.sort_by(|a, b| Value::order(value(a), value(b)));
+            order.order_by(|a, b| Value::order(value(a), value(b)));
         }
         if is_whole && listing.is_reversed {
             order.reverse();

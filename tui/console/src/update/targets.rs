@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_control::object::ObjectId;
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, ordered::Collect as _};
 
 use crate::{
     lists::{
@@ -96,7 +96,7 @@ pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     if is_by_query {
         model.listing_mut(list).is_all_marked = true;
     } else if has_all {
-        model.listing_mut(list).marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect();
+        model.listing_mut(list).marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect_map();
     } else if list.read.is_some() && model.is_live() {
         model.listing_mut(list).marking = Some(String::new());
     } else {

@@ -1,5 +1,7 @@
 //! The object under the cursor, beside or below its list. What the columns do not show comes first.
 
+use raftdeck_types::ordered::Order as _;
+
 use super::canvas::{Canvas, Line};
 use crate::{
     lists::{declaration::List, row::Row},
@@ -65,7 +67,7 @@ fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> 
         let lines = whole.iter().flat_map(|line| fold(line, room)).take(2 * height).map(str::to_owned).collect();
         fields.push(Field { label, tone: *tone, lines, is_leading: list.details.contains(label), shown: 0 });
     }
-    fields.sort_by_key(|field| {
+    fields.order_by_key(|field| {
         let place = list.details.iter().position(|label| *label == field.label);
         (place.unwrap_or(usize::MAX), list.columns.iter().any(|(label, _)| *label == field.label))
     });

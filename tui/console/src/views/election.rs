@@ -3,6 +3,7 @@
 
 use raftdeck_control::text::span_ms;
 use raftdeck_shared::wire::{Role, observation::What};
+use raftdeck_types::ordered::Order as _;
 
 use super::{
     canvas::{Canvas, Line, Span, labelled},
@@ -138,7 +139,7 @@ fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas:
     };
     let lost = world.losses.kept.iter().filter(|lost| lost.stamp >= election.begun());
     rows.extend(lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if is_of(request))).map(Row::Lost));
-    rows.sort_by_key(|row| row.stamp());
+    rows.order_by_key(|row| row.stamp());
     if rows.len() > room && !election.pre {
         let is_pre_vote = |row: &Row<'_>| match row {
             Row::Heard(o) => match &o.what {

@@ -8,7 +8,7 @@ use raftdeck_control::{
     },
     text::{span_ms, values},
 };
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, ordered::Order as _};
 use ratatui::layout::Rect;
 
 use super::{
@@ -74,7 +74,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Findin
             let Some(heaviest) = heaviest else { break };
             rest.push(line.remove(heaviest));
         }
-        rest.sort_by_key(|(place, _)| *place);
+        rest.order_by_key(|(place, _)| *place);
         lines.push(Vec::from_iter(line.into_iter().map(|(_, (_, part))| part.spans)).join(&bar));
         left = rest;
     }

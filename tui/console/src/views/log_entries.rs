@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::diagnosis::Kind;
 use raftdeck_shared::{ids::Index, wire::Problem};
+use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{
     canvas::{Canvas, Line, Span},
@@ -114,7 +115,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let settled = rows.iter().filter_map(|row| row.node.live_status()).map(|status| status.commit).min().unwrap_or(0);
     let is_settled = |index: Index| {
-        let terms = BTreeSet::from_iter(rows.iter().filter_map(|row| row.node.log.term_at(index)));
+        let terms = rows.iter().filter_map(|row| row.node.log.term_at(index)).collect_set();
         // On the stage, the jobs are what an audience follows.
         let is_followed = model.is_stage() && terms.iter().any(|&term| world.entries.has_job(EntryId { term, index }));
         model.lesson.is_none() && !is_followed && index.0 <= settled && terms.len() == 1
@@ -167,7 +168,7 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> (Vec<Row<'a>>
         return (all, name_cells);
     }
     all.retain(|row| !world.gone(row.node));
-    all.sort_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
+    all.order_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
     // Under load, the logs of a leader and its followers always differ by what is in flight.
     let end = |node: &Node| {
         let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
@@ -184,7 +185,7 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> (Vec<Row<'a>>
         let is_pointed_at =
             |node: &&Node| is_lit(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id);
         if others.len() >= room {
-            others.sort_by_key(|row| !row.same.iter().any(is_pointed_at));
+            others.order_by_key(|row| !row.same.iter().any(is_pointed_at));
         }
     }
     rows.truncate(room);

@@ -8,7 +8,7 @@ use raftdeck_control::{
     text::span_ms,
 };
 use raftdeck_shared::{ids::NodeId, wire::Role};
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, ordered::Order as _};
 
 use super::{
     SLOW_US, WIDTH_WIDE,
@@ -370,7 +370,7 @@ impl Row<'_> {
                         (None, None) => fault::describe(fault),
                     })
                     .collect();
-                faults.sort_by_key(|name| natural(name));
+                faults.order_by_key(|name| natural(name));
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }

@@ -2,7 +2,7 @@
 
 use raftdeck_control::{cluster::diagnosis::Finding, text::span_ms};
 use raftdeck_shared::wire::QueueStatus;
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, ordered::Order as _};
 use ratatui::layout::Margin;
 
 use super::canvas::{Canvas, Line, Span};
@@ -37,9 +37,9 @@ pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], 
     let problem = |queue: &QueueStatus| findings.iter().find(|finding| finding.queue == queue.name);
     let mut rows: Vec<Row<'_>> = queues.iter().map(|queue| Row { queue, problem: problem(queue) }).collect();
     // Problems and depth decide which queues are shown. Those go by name, so that they do not jump.
-    rows.sort_by_key(|row| row.problem.is_none());
+    rows.order_by_key(|row| row.problem.is_none());
     rows.truncate(canvas.height().saturating_sub(2));
-    rows.sort_by_key(|row| (row.problem.is_none(), &row.queue.name));
+    rows.order_by_key(|row| (row.problem.is_none(), &row.queue.name));
 
     canvas.frame("Queues", Tone::Dim, "");
     // The heads of the columns are in the border, which saves a row.

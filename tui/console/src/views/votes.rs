@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
+use raftdeck_types::ordered::Order as _;
 
 use super::canvas::{Line, Span, labelled};
 use crate::{
@@ -63,7 +64,7 @@ pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<
         }
     }
     let line = |(why, mut voters): (String, Vec<String>)| {
-        voters.sort_by_key(|name| natural(name));
+        voters.order_by_key(|name| natural(name));
         let text = model.skin.span(Tone::Warn, format!("no from {}: {why}", voters.join(" ")));
         labelled(" ".into(), &text, width.saturating_sub(1))
     };

@@ -10,6 +10,7 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::{GroupStatus, NodeStatus},
 };
+use raftdeck_types::ordered::Collect as _;
 
 use super::{
     quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling, stalled},
@@ -122,7 +123,7 @@ pub fn stalled_ms<'a>(voters: &Voters, statuses: impl Iterator<Item = &'a NodeSt
 }
 
 fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<Group> {
-    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Nodes>();
+    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect_set();
     let all = || statuses.iter().filter_map(|status| Some((*status, status.groups.get(id.position())?)));
     let (_, row) = all().max_by_key(|(_, own)| (own.epoch, own.replicas.len()))?;
     let (_, newest) = all().max_by_key(|(_, own)| (!own.voters.is_empty(), !own.second_copy, own.commit, own.last))?;
@@ -158,8 +159,8 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     // Empty replicas elect a leader only if all of them take part.
     let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
     let refilling = all().filter(|(_, own)| awaits_founder || is_refilling(own.damaged, own.last, newest.commit));
-    network.refilling = refilling.map(|(status, _)| NodeId(status.node)).collect();
-    network.stalled = all().flat_map(|(status, own)| stalled(status, &own.stalled_nodes)).collect();
+    network.refilling = refilling.map(|(status, _)| NodeId(status.node)).collect_set();
+    network.stalled = all().flat_map(|(status, own)| stalled(status, &own.stalled_nodes)).collect_set();
     // All groups of a node share one log, so an idle group would find it hanging too.
     let hanging =
         statuses.iter().filter(|status| status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node)));
@@ -168,7 +169,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let working =
         running.iter().filter(|(node, _)| !network.refilling.contains(node) && !network.stalled.contains(node));
     let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
-    let missing = &voters - &working.map(|(node, _)| *node).collect::<Nodes>();
+    let missing = &voters - &working.map(|(node, _)| *node).collect_set();
 
     let is_emptied = all().any(|(status, own)| own.emptied && replicas.contains(&NodeId(status.node)));
     let state = match leader {

@@ -17,6 +17,7 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
+use raftdeck_types::ordered::{Collect as _, Order as _};
 
 /// No client waits for so slow a write.
 const HANGING_WRITE_MS: u32 = 10_000;
@@ -60,7 +61,7 @@ impl Share {
 impl Voters {
     /// The voters that a node names. Nodes of an early release name no membership, only its voters.
     pub fn of_status(status: &NodeStatus) -> Voters {
-        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect_set();
         match &status.membership {
             Some(membership) => Voters { current: nodes(&membership.voters), outgoing: nodes(&membership.outgoing) },
             None => Voters { current: nodes(&status.voters), outgoing: Nodes::new() },
@@ -142,7 +143,7 @@ pub fn stalled(status: &NodeStatus, reported: &[u64]) -> Nodes {
     // An idle node has not noticed such a fault yet.
     let mut faults = status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref());
     let will_hang = faults.any(|fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS));
-    measured.chain(will_hang.then_some(status.node)).map(NodeId).collect()
+    measured.chain(will_hang.then_some(status.node)).map(NodeId).collect_set()
 }
 
 /// Which nodes run and which links work, as far as the nodes tell.
@@ -184,8 +185,8 @@ impl Network {
         let refilling =
             statuses.clone().filter(|status| is_emptied(status) || is_refilling(status.damaged, status.last, commit));
         Network {
-            refilling: refilling.map(|status| NodeId(status.node)).collect(),
-            stalled: statuses.clone().flat_map(|status| stalled(status, &status.stalled_nodes)).collect(),
+            refilling: refilling.map(|status| NodeId(status.node)).collect_set(),
+            stalled: statuses.clone().flat_map(|status| stalled(status, &status.stalled_nodes)).collect_set(),
             ..Network::of(voters, statuses)
         }
     }
@@ -221,7 +222,7 @@ impl Network {
     pub fn strongest(&self) -> Nodes {
         let voters = self.voters.all();
         let best = self.best_of(&voters);
-        voters.into_iter().filter(|voter| best.is_some_and(|best| self.reaches(best, *voter))).collect()
+        voters.into_iter().filter(|voter| best.is_some_and(|best| self.reaches(best, *voter))).collect_set()
     }
 
     pub fn has_quorum(&self) -> bool {
@@ -236,9 +237,9 @@ impl Network {
                 |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));
             let (linked, apart): (Vec<Nodes>, _) = sides.into_iter().partition(is_linked);
             sides = apart;
-            sides.push(linked.into_iter().flatten().chain([node]).collect());
+            sides.push(linked.into_iter().flatten().chain([node]).collect_set());
         }
-        sides.sort_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));
+        sides.order_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));
         if sides.len() > 1 { sides } else { Vec::new() }
     }
 

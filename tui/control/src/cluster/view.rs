@@ -13,6 +13,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::{self, LinkState, NodeStatus, ProblemCause, QueueStatus, Role},
 };
+use raftdeck_types::ordered::Collect as _;
 
 use super::{
     groups::{self, Group},
@@ -154,7 +155,9 @@ impl View {
     pub fn voters(&self) -> Voters {
         match self.newest() {
             Some(status) => Voters::of_status(status),
-            None => Voters { current: self.rows.iter().filter_map(Row::id).map(NodeId).collect(), ..Voters::default() },
+            None => {
+                Voters { current: self.rows.iter().filter_map(Row::id).map(NodeId).collect_set(), ..Voters::default() }
+            }
         }
     }
 
@@ -169,7 +172,7 @@ impl View {
         let newest = self.statuses().filter(|status| status.leader != 0).max_by_key(|status| status.term)?;
         let (term, leader) = (newest.term, newest.leader);
         let agrees = |status: &&NodeStatus| status.term == term && status.leader == leader;
-        let mut agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect();
+        let mut agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect_set();
         let is_heard = self.statuses().filter(agrees).all(|status| hears(status, leader));
         agree.extend(is_heard.then_some(NodeId(leader)));
         let is_majority = self.voters().majority(|voter| agree.contains(&voter)) || agree.len() > self.rows.len() / 2;
@@ -182,7 +185,7 @@ impl View {
     /// A leader of any group that was asked and did not answer. Other nodes only redirect to it, so requests may fail.
     pub fn unreachable_leader(&self) -> Option<&Row> {
         let leaders: Nodes =
-            self.groups().iter().filter_map(|group| group.leader).chain(self.leader_id().map(NodeId)).collect();
+            self.groups().iter().filter_map(|group| group.leader).chain(self.leader_id().map(NodeId)).collect_set();
         self.rows.iter().find(|row| row.status.is_none() && row.id().is_some_and(|id| leaders.contains(&NodeId(id))))
     }
 

@@ -21,6 +21,7 @@ use raftdeck_shared::{
     cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
 };
+use raftdeck_types::ordered::Collect as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
@@ -125,7 +126,7 @@ impl Authority {
     pub fn sign_node(&self, cluster: &str, node: &NodeEntry, hosts: &[String], lasts: Duration) -> Result<(), String> {
         let files = Files::of_node(&self.folder, &node.name);
         let mut all = hosts_of_node(node);
-        all.extend(if hosts.is_empty() { hosts_in(&files.certificate) } else { hosts.iter().cloned().collect() });
+        all.extend(if hosts.is_empty() { hosts_in(&files.certificate) } else { hosts.iter().cloned().collect_set() });
         all.extend(LOCAL_HOSTS.map(str::to_owned));
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Node(node.id) };
         self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lasts)
@@ -231,7 +232,7 @@ pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
         }
     }
     // The same address has one spelling.
-    hosts.into_iter().map(|host| host.parse::<IpAddr>().map_or(host, |address| address.to_string())).collect()
+    hosts.into_iter().map(|host| host.parse::<IpAddr>().map_or(host, |address| address.to_string())).collect_set()
 }
 
 /// The names and addresses in a certificate; none if it cannot be read.
@@ -250,7 +251,7 @@ pub fn hosts_in(certificate: &Path) -> BTreeSet<String> {
                 }
                 _ => None,
             });
-        Some(hosts.collect())
+        Some(hosts.collect_set())
     };
     read().unwrap_or_default()
 }

@@ -6,6 +6,7 @@ use raftdeck_shared::{
     groups::GroupSet,
     wire::{LimitsReply, QueueLimits, Rate, Wait},
 };
+use raftdeck_types::ordered::Order as _;
 use serde_json::{Value, json};
 
 use super::reader::{Missing, Partial, Reader};
@@ -54,7 +55,7 @@ async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Fai
     let mut read = reader.of_each_group(|client, timeout| async move { client.limits(timeout).await }, gather).await?;
     let group_count = reader.routes().await?.group_count();
     let have_all_answered = read.missing.is_empty();
-    read.found.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
+    read.found.queues.order_by(|a, b| a.queue.cmp(&b.queue));
     for parts in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
         let lacks_one =
             have_all_answered && parts.len() < GroupSet::of_queue(&parts[0].queue, group_count).iter().count();

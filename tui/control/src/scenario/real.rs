@@ -3,7 +3,6 @@
 //! Faults last for the longest time that nodes allow: they end by a command, not by themselves.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -25,6 +24,7 @@ use raftdeck_shared::{
     task,
     wire::{self, LinkFault, fault_spec::Fault},
 };
+use raftdeck_types::ordered::Collect as _;
 use tokio::{runtime::Handle, task::AbortHandle};
 
 use super::{
@@ -483,7 +483,7 @@ impl World for Real {
 
     fn nodes(&mut self) -> Nodes {
         let rows = self.view().rows.into_iter();
-        rows.filter_map(|row| Some((NodeId(row.id()?), row.status))).collect::<BTreeMap<_, _>>()
+        rows.filter_map(|row| Some((NodeId(row.id()?), row.status))).collect_map()
     }
 
     fn groups(&mut self) -> GroupRows {
@@ -496,7 +496,7 @@ impl World for Real {
             let state = if leader == wanted_leader { state } else { state.max(groups::State::Moving) };
             (id, GroupRow { leader, replicas, state: state.to_string() })
         };
-        self.view().groups().into_iter().map(row).collect()
+        self.view().groups().into_iter().map(row).collect_map()
     }
 
     fn answer(&mut self, client: u64) -> Option<Answer> {

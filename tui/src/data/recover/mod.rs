@@ -32,6 +32,7 @@ use raftdeck_shared::{
     cluster::{ClusterFile, NodeEntry},
     ids::GroupId,
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use super::restore::{blocking, check_founder, check_id, node_of_file};
@@ -213,7 +214,7 @@ fn report(
 ) -> Result<(), Failure> {
     let Survivor { identity, last, last_term, committed, members, damage } = survivor;
     let name = &node.name;
-    let known = if members.is_empty() { file.founders().map(|node| node.id).collect() } else { members.clone() };
+    let known = if members.is_empty() { file.founders().map(|node| node.id).collect_set() } else { members.clone() };
     let lost: Vec<String> = known.iter().filter(|id| **id != node.id).map(|id| file.name_of(*id)).collect();
     let json = json!({
         "node": name, "cluster": identity.cluster_id, "last": last.0, "term": last_term.0, "committed": committed.0,

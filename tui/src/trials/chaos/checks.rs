@@ -24,6 +24,7 @@ use raftdeck_shared::{
         change_schedule_request::Change,
     },
 };
+use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use tokio::{sync::watch, time::sleep};
 
@@ -106,7 +107,7 @@ impl Fires {
     /// Returns the number of new fires. `jobs` are the newest of the schedule's queue, listed before the history was read.
     fn judge(&mut self, jobs: &[u64], history: &[ScheduleFire]) -> Result<u64, String> {
         let now: BTreeMap<u64, u64> =
-            history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect();
+            history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect_map();
         let before = std::mem::replace(&mut self.0, now.clone());
         let first_ms = history.first().map_or(0, |fire| fire.scheduled_at_ms);
         for (time_ms, job) in before.range(first_ms..) {

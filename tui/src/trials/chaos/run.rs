@@ -30,6 +30,7 @@ use raftdeck_control::{
     text::{count, format_duration, ms, now_ms},
 };
 use raftdeck_shared::{client::Client, groups::group_of_queue, ids::GroupId};
+use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use tokio::{
     sync::watch,
@@ -248,7 +249,7 @@ pub(super) async fn run(
 /// Returns a queue of each group that has queues.
 fn queues(groups: usize) -> Vec<String> {
     let names = (0..100 * groups).rev().map(|number| format!("chaos-{number}"));
-    names.map(|name| (group_of_queue(&name, groups), name)).collect::<BTreeMap<_, _>>().into_values().collect()
+    names.map(|name| (group_of_queue(&name, groups), name)).collect_map().into_values().collect()
 }
 
 /// Records each change of the leader of group 1.

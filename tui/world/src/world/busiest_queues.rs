@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use raftdeck_shared::wire::QueueStatus;
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, ordered::Order as _};
 
 use super::World;
 
@@ -14,9 +14,9 @@ impl World {
         if parts.is_empty() {
             parts.extend(self.queues());
         }
-        parts.sort_by(|a, b| a.name.cmp(&b.name));
+        parts.order_by(|a, b| a.name.cmp(&b.name));
         let mut queues: Vec<QueueStatus> = parts.chunk_by(|a, b| a.name == b.name).map(sum).collect();
-        queues.sort_by_key(|queue| Reverse(queue.count(JobState::Available)));
+        queues.order_by_key(|queue| Reverse(queue.count(JobState::Available)));
         queues
     }
 }

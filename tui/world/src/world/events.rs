@@ -17,6 +17,7 @@ use raftdeck_shared::{
     job_events,
     wire::{EntriesCommitted, Observation, observation::What},
 };
+use raftdeck_types::ordered::Order as _;
 
 use super::{
     event_text::{Event, Weight, fill, peer},
@@ -279,14 +280,14 @@ impl<'a> Run<'a> {
             work.line(names)
         });
         let mut lines: Vec<Line> = echoes.into_iter().map(|echo| echo.line(names)).chain(work).collect();
-        lines.sort_by_key(|line| line.stamp);
+        lines.order_by_key(|line| line.stamp);
         lines
     }
 }
 
 fn add(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
     names.extend(more);
-    names.sort_by_key(|name| natural(name));
+    names.order_by_key(|name| natural(name));
     names.dedup();
 }
 

@@ -16,6 +16,7 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::QueueStatus,
 };
+use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{World, node::Node, overview, status::Status};
 use crate::style::theme::Tone;
@@ -52,7 +53,7 @@ impl World {
 
     pub fn worst_groups_first(&self) -> Vec<Group> {
         let mut groups = self.groups();
-        groups.sort_by_key(|group| Reverse(group.state));
+        groups.order_by_key(|group| Reverse(group.state));
         groups
     }
 
@@ -97,7 +98,7 @@ impl World {
             leaders.extend(led.map(|own| (own.term, GroupId(own.id), status.id())));
         }
         leaders.sort_unstable();
-        leaders.into_iter().map(|(_, group, node)| (group, node)).collect()
+        leaders.into_iter().map(|(_, group, node)| (group, node)).collect_map()
     }
 
     /// Adds one event for the groups that have just lost the same leader, and one when all groups have a leader again.

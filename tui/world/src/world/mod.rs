@@ -41,7 +41,7 @@ use raftdeck_shared::{
     ids::{GroupId, Index, NodeId, Term},
     wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, ordered::Collect as _};
 
 use self::{
     checks::Checks,
@@ -204,7 +204,7 @@ impl World {
     /// The number of cut links and of other active faults. A link that is cut at both ends counts once.
     pub fn faults(&self) -> (usize, usize) {
         let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), fault::cut(fault))));
-        let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect();
+        let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect_set();
         (links.len(), all().filter(|(_, cut)| cut.is_none()).count())
     }
 
@@ -534,7 +534,7 @@ impl World {
         }
         let status = |id| self.by_id(id).and_then(Node::last_status);
         let silent = voters.into_iter().filter(|voter| *voter != candidate);
-        let silent = silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect();
+        let silent = silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect_map();
         self.losses.asked(request, silent, self.now.run_ms);
     }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raftdeck_control::text::span_ms;
 use raftdeck_shared::ids::Term;
+use raftdeck_types::ordered::Collect as _;
 
 const KEPT_MAX: usize = 100;
 
@@ -62,7 +63,8 @@ impl Outage {
         while let Some(peers) =
             cuts.values().rev().max_by_key(|peers| peers.len()).filter(|peers| !peers.is_empty()).cloned()
         {
-            let side: BTreeSet<String> = cuts.extract_if(.., |_, own| *own == peers).map(|(node, _)| node).collect();
+            let side: BTreeSet<String> =
+                cuts.extract_if(.., |_, own| *own == peers).map(|(node, _)| node).collect_set();
             cuts.values_mut().for_each(|own| own.retain(|peer| !side.contains(peer)));
             causes.push(format!("{} cut from {}", names(&side), names(&peers)));
         }

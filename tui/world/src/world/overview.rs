@@ -15,6 +15,7 @@ use raftdeck_shared::{
     ids::{NodeId, Term},
     wire::{LinkState, QueueStatus, Role},
 };
+use raftdeck_types::ordered::Collect as _;
 
 use super::{fact::Slot, node::Node, status::Status};
 
@@ -56,7 +57,7 @@ impl Overview {
             network,
             leader,
             groups,
-            stale: claims(nodes).filter(|(_, leads)| !leads).map(|(slot, _)| slot).collect(),
+            stale: claims(nodes).filter(|(_, leads)| !leads).map(|(slot, _)| slot).collect_set(),
             term: Term(live_term.or_else(|| known().map(|status| status.term).max()).unwrap_or_default()),
             jobs,
             commit: known().map(|status| status.commit).max().unwrap_or_default(),
@@ -92,7 +93,7 @@ fn unreachable_leader(nodes: &[Node]) -> Option<Slot> {
     let informed = nodes.iter().filter(|node| reported_ms(node) > informed_from_ms).filter_map(Node::live_status);
     let follows =
         |status: &&Status| status.term == newest.term && status.leader == newest.leader && hears(status, newest.leader);
-    let followers: Nodes = informed.filter(follows).map(Status::id).collect();
+    let followers: Nodes = informed.filter(follows).map(Status::id).collect_set();
     let has_majority = voters(nodes).majority(|voter| voter.0 == newest.leader || followers.contains(&voter));
     (has_majority && !followers.is_empty()).then_some(Slot(at))
 }
@@ -135,7 +136,7 @@ fn voters(nodes: &[Node]) -> Voters {
     let statuses = nodes.iter().filter_map(Node::last_status);
     let newest = statuses.filter(|status| !status.voters.is_empty()).max_by_key(|status| status.log_end());
     newest.map_or_else(
-        || Voters { current: nodes.iter().filter_map(|node| node.id).collect(), outgoing: Nodes::new() },
+        || Voters { current: nodes.iter().filter_map(|node| node.id).collect_set(), outgoing: Nodes::new() },
         Status::voters,
     )
 }

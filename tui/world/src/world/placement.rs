@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_control::{cluster::quorum::Nodes, text::placement};
 use raftdeck_placement::{Zone, compare_running};
 use raftdeck_shared::ids::{GroupId, NodeId};
+use raftdeck_types::ordered::Collect as _;
 
 use super::{World, groups::ONE_GROUP, node::Node};
 
@@ -21,7 +22,7 @@ pub struct Placement {
 impl Placement {
     /// Returns a new text, unless this one is still right.
     pub fn renewed(&self, world: &World) -> Option<Placement> {
-        let groups: BTreeMap<_, _> = world.groups().into_iter().map(|group| (group.id, group.replicas)).collect();
+        let groups: BTreeMap<_, _> = world.groups().into_iter().map(|group| (group.id, group.replicas)).collect_map();
         if groups.is_empty() {
             let text = if world.live() == 0 { "no node answers" } else { ONE_GROUP };
             return Some(Placement { text: text.into(), ..Placement::default() });
@@ -47,9 +48,9 @@ fn usable_nodes(world: &World) -> BTreeMap<NodeId, Zone> {
     let newest = world.live_statuses().max_by_key(|status| status.groups.first().map(|first| first.commit));
     let is_out = |id: &NodeId| newest.is_some_and(|s| s.draining.contains(&id.0) || s.dead.contains(&id.0));
     let zone = |node: &Node| node.last_status().map(|status| status.zone.clone()).unwrap_or_default();
-    let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect();
+    let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect_set();
     let members = world.nodes.iter().filter(|node| !world.removed(node));
     members
         .filter_map(|node| Some((node.id.filter(|id| !is_out(id))?, Zone(zones.range(..zone(node)).count() as u64))))
-        .collect()
+        .collect_map()
 }

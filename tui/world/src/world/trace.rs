@@ -15,6 +15,7 @@ use raftdeck_shared::{
         JobIds, JobsChanged, Observation, Role, RoleChanged, Topic, VoteRefusal, jobs_changed::Event, observation::What,
     },
 };
+use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{
     events::{Events, Stamp},
@@ -145,7 +146,7 @@ impl<'a> Trace<'a> {
                 && o.term == commit.term
         };
         let mut rows: Vec<Row<'_>> = lately.filter(is_append).map(Row::Heard).chain(with_acks(commit)).collect();
-        rows.sort_by_key(|row| row.stamp());
+        rows.order_by_key(|row| row.stamp());
         Some((entry, rows))
     }
 
@@ -170,7 +171,7 @@ impl<'a> Trace<'a> {
     pub fn voted(self, request: &Observation) -> BTreeSet<NodeId> {
         let pre = request.new_role() == Some(Role::PreCandidate);
         let later = self.events.observations().skip_while(|o| Stamp::of(o) <= Stamp::of(request));
-        later.filter(|o| is_vote(o, request.node, pre)).map(|o| NodeId(o.node)).collect()
+        later.filter(|o| is_vote(o, request.node, pre)).map(|o| NodeId(o.node)).collect_set()
     }
 
     /// The client or worker that the leader answers when a job changes.

@@ -11,6 +11,7 @@ use raftdeck_shared::{
     ids::{NodeId, Term},
     wire::{Observation, Role, VoteCast, VoteRefusal, observation::What},
 };
+use raftdeck_types::ordered::Collect as _;
 
 use super::events::Stamp;
 
@@ -111,7 +112,7 @@ impl Election {
     pub fn granted(&self, candidate: NodeId) -> BTreeSet<NodeId> {
         let granted = |vote: &VoteCast| vote.candidate == candidate.0 && vote.refusal() == VoteRefusal::None;
         let voters = self.cast.iter().filter(|(_, vote)| granted(vote)).map(|(at, _)| NodeId(at.node));
-        voters.chain([candidate]).filter(|voter| !self.is_late(candidate, *voter)).collect()
+        voters.chain([candidate]).filter(|voter| !self.is_late(candidate, *voter)).collect_set()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use raftdeck_machine::{Feature, LogFormat, Operation as _, Service};
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
+use raftdeck_types::ordered::Collect as _;
 
 use super::{Callers, Replica};
 use crate::group::{
@@ -117,7 +118,7 @@ impl Replica {
     }
 
     pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        self.formats.nodes = nodes.collect();
+        self.formats.nodes = nodes.collect_set();
     }
 
     /// Records the origin of the log with the first operation of a client, as soon as all members can read that.

@@ -7,6 +7,7 @@ use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
 use raftdeck_protocol::{Caller as _, Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_shared::groups::GroupSet;
+use raftdeck_types::ordered::Order as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -41,7 +42,7 @@ impl Forwarder {
         let request = ReadDepths(wanted.clone());
         let asks = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
         let mut parts = try_join_all(asks).await?.concat();
-        parts.sort_by(|a, b| a.name.cmp(&b.name));
+        parts.order_by(|a, b| a.name.cmp(&b.name));
         Ok(parts.chunk_by(|a, b| a.name == b.name).map(sum).collect())
     }
 }

@@ -18,6 +18,7 @@ use raftdeck_shared::{
     operations::OperationRequest as _,
     wire::{self, answer::Outcome, call::Request},
 };
+use raftdeck_types::ordered::Order as _;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -247,15 +248,15 @@ impl FanOut {
         let rest: GroupSet = groups.iter().filter(|group| outcomes.iter().all(|(sent, _)| sent != group)).collect();
         let sends = rest.iter().map(|group| self.forwarder.send(group, part(group), caller));
         outcomes.extend(rest.iter().zip(join_all(Vec::from_iter(sends)).await));
-        outcomes.sort_by_key(|(group, _)| *group);
+        outcomes.order_by_key(|(group, _)| *group);
         let made = all_done(outcomes, is_begun)?
             .into_iter()
             .filter_map(wire::SubmitBulkRequest::reply)
             .flat_map(|reply| reply.jobs);
         let mut places = Vec::from_iter(0..homes.len());
-        places.sort_by_key(|place| homes[*place]);
+        places.order_by_key(|place| homes[*place]);
         let mut jobs = Vec::from_iter(places.into_iter().zip(made));
-        jobs.sort_by_key(|(place, _)| *place);
+        jobs.order_by_key(|(place, _)| *place);
         Ok(Outcome::SubmitBulk(wire::SubmitBulkReply { jobs: jobs.into_iter().map(|(_, job)| job).collect() }))
     }
 }

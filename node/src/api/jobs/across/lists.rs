@@ -11,6 +11,7 @@ use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
     wire::{self, ListReply, ListRequest, forward_request::Method},
 };
+use raftdeck_types::ordered::Order as _;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -72,7 +73,7 @@ impl FanOut {
                 page.scanned += reply.scanned;
                 page.jobs.extend(reply.jobs.into_iter().filter(|job| Some(position(job)) >= next));
             }
-            page.jobs.sort_by_key(|job| Reverse(position(job)));
+            page.jobs.order_by_key(|job| Reverse(position(job)));
             if let Some(last) = page::cut(&mut page.jobs, limit) {
                 next = Some(position(last));
                 break;

@@ -11,6 +11,7 @@ mod wires;
 use std::collections::BTreeSet;
 
 use raftdeck_shared::{ids::NodeId, wire::Role};
+use raftdeck_types::ordered::Order as _;
 use ratatui::layout::{Margin, Rect};
 
 use self::{
@@ -161,7 +162,7 @@ impl<'a> Picture<'a> {
             }
         }
         // All heads have their places by now, and heartbeats get the room that is left.
-        labels.sort_by_key(|(message, ..)| is_heartbeat(message));
+        labels.order_by_key(|(message, ..)| is_heartbeat(message));
         for (message, travelled, tone, label) in labels.into_iter().filter(|(.., label)| !label.is_empty()) {
             canvas.drawn.hits.extend(wires.label(&travelled, tone, &label).map(|place| (place, Hit::Message(message))));
         }

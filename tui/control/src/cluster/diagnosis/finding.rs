@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use raftdeck_diagnosis::{Command, Kind, Remedy, Severity};
 use raftdeck_shared::wire::{Problem, ProblemCause};
+use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
 use crate::text::{cells::clean, span_ms};
@@ -122,7 +123,7 @@ impl Finding {
             node,
             queue: clean(&problem.queue),
             handler: clean(&problem.handler),
-            groups: (problem.group > 0).then_some(problem.group).into_iter().collect(),
+            groups: (problem.group > 0).then_some(problem.group).into_iter().collect_set(),
             detail: clean(&problem.detail),
             since_ms: (problem.since_ms > 0).then_some(problem.since_ms),
             seen_from: if is_own { Vec::new() } else { vec![witness.to_owned()] },

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_diagnosis::{Identity, Kind, Severity};
 use raftdeck_shared::wire::{Downtime, JournalRecord, NodeStatus, Problem, ProblemCause};
+use raftdeck_types::ordered::{Collect as _, Order as _};
 use serde_json::Value;
 
 use super::{effects, finding::Finding};
@@ -176,9 +177,9 @@ impl History {
             }
         }
         all.extend(self.leaderless(present));
-        all.sort_by_key(Incident::since_ms);
+        all.order_by_key(Incident::since_ms);
         let mut all = without_effects(joined(all));
-        all.sort_by_key(|incident| std::cmp::Reverse(incident.since_ms()));
+        all.order_by_key(|incident| std::cmp::Reverse(incident.since_ms()));
         all
     }
 
@@ -271,9 +272,9 @@ fn voters_by_group(statuses: &[&NodeStatus]) -> BTreeMap<u64, BTreeSet<u64>> {
     let groups = groups::of(statuses.iter().copied());
     if groups.is_empty() {
         let newest = statuses.iter().max_by_key(|status| log_end(status));
-        return newest.iter().map(|status| (0, status.voters.iter().copied().collect())).collect();
+        return newest.iter().map(|status| (0, status.voters.iter().copied().collect_set())).collect_map();
     }
-    groups.iter().map(|group| (group.id.0, group.replicas.iter().map(|node| node.0).collect())).collect()
+    groups.iter().map(|group| (group.id.0, group.replicas.iter().map(|node| node.0).collect_set())).collect_map()
 }
 
 fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absence>) -> Vec<std::ops::Range<u64>> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_shared::wire::{LinkState, NodeStatus, ProblemCause, Role};
+use raftdeck_types::ordered::Collect as _;
 
 use super::{Finding, merge};
 use crate::cluster::{
@@ -55,7 +56,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         if affected.is_empty() {
             continue;
         }
-        let ids: BTreeSet<u64> = affected.iter().filter_map(|group| group.id).collect();
+        let ids: BTreeSet<u64> = affected.iter().filter_map(|group| group.id).collect_set();
         // An election is a problem only if a majority has lacked a leader for some time.
         let reporters = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
         let stalled_ms = affected.iter().filter_map(|group| group.stalled_ms).max();
@@ -73,7 +74,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
         if let Some(node) = missing.first() {
             let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
-            merge(findings, Finding { groups: group.id.into_iter().collect(), ..at_risk });
+            merge(findings, Finding { groups: group.id.into_iter().collect_set(), ..at_risk });
         }
     }
 }

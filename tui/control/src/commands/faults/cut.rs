@@ -11,6 +11,7 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{CutFault, OneWayCutFault, fault_spec::Fault},
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use super::timed::{Faults, Set, SetFaults};
@@ -155,7 +156,7 @@ impl Sides {
                 });
                 return format!("{}: quorum in {}", cluster.names(side, ","), groups.as_deref().unwrap_or("no group"));
             }
-            let best = after.best_of(&side.iter().copied().collect());
+            let best = after.best_of(&side.iter().copied().collect_set());
             let share = best.map(|node| after.share_of(node)).unwrap_or_default();
             let verdict = if share.is_majority() { "quorum" } else { "no quorum" };
             format!("{}: {} of {} voters, {verdict}", cluster.names(side, ","), share.have, share.of)

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_shared::wire::{KillFault, fault_spec::Fault};
+use raftdeck_types::ordered::Order as _;
 use serde_json::json;
 use tonic::Code;
 
@@ -75,7 +76,7 @@ impl Kill {
     fn by_signal(&self, target: &Target) -> Result<Outcome, Failure> {
         let folder = target.local("kill --hard")?;
         let mut nodes = self.nodes.iter().map(|name| folder.node(name)).collect::<Result<Vec<_>, _>>()?;
-        nodes.sort_by_key(|node| node.id);
+        nodes.order_by_key(|node| node.id);
         nodes.dedup_by_key(|node| node.id);
         let outcomes = nodes.into_iter().map(|node| {
             let pid = folder.kill(&node.name)?;
@@ -88,7 +89,7 @@ impl Kill {
     async fn by_fault(&self, target: &Target) -> Result<Outcome, Failure> {
         let view = View::gather(target).await;
         let mut rows = self.nodes.iter().map(|name| view.row(name)).collect::<Result<Vec<_>, _>>()?;
-        rows.sort_by_key(|row| row.name());
+        rows.order_by_key(|row| row.name());
         rows.dedup_by_key(|row| row.name());
         let kills = rows.into_iter().map(async |row| Ok(killed(&row.name(), kill(target, row).await?)));
         Ok(Outcome::of_each(join_all(kills).await))

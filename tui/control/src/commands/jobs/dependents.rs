@@ -1,9 +1,6 @@
 //! Counts the jobs that depend on the selected ones, directly or through others.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use raftdeck_jobs::JobState;
 use raftdeck_shared::{
@@ -11,6 +8,7 @@ use raftdeck_shared::{
     query::Query,
     wire::{Job, ListRequest},
 };
+use raftdeck_types::ordered::Collect as _;
 
 use super::selection::{self, Found, Selection};
 use crate::{
@@ -114,7 +112,7 @@ fn descendants(parents: &[Job], candidates: &[Job]) -> usize {
             children.entry(name).or_default().push(job);
         }
     }
-    let mut seen = BTreeSet::from_iter(parents.iter().map(|job| job.id));
+    let mut seen = parents.iter().map(|job| job.id).collect_set();
     let selected = seen.len();
     let mut open = Vec::from_iter(parents);
     while let Some(job) = open.pop() {

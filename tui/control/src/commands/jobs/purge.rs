@@ -1,12 +1,11 @@
 //! `purge`: deletes finished jobs.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError},
     wire::{DeleteRequest, ListRequest, PurgeRequest},
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -106,7 +105,7 @@ fn to_json(purge: &PurgeRequest, before_ms: u64, index: u64) -> Value {
 
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     // The node takes a job that it does not have for a deleted one, so that a request can be repeated.
-    let ids = Vec::from_iter(BTreeSet::from_iter(ids.iter().copied()));
+    let ids = Vec::from_iter(ids.iter().copied().collect_set());
     let found = selection::look_up(client, &ids).await?;
     let absent =
         Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent)).map(|(id, _)| *id));

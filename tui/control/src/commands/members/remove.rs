@@ -17,6 +17,7 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{Member, MemberRole, MembersReply, place_request::Change},
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use super::{
@@ -185,7 +186,7 @@ async fn check(target: &Target, members: &MembersReply, member: &Member) -> Resu
     // The leader's own list is newer than what the nodes say.
     let voters = members.members.iter().filter(|m| m.role() == MemberRole::Voter).map(|m| NodeId(m.node));
     let mut network = Cluster::of(target, &View::gather(target).await).worst_network(&[]);
-    network.voters = Voters { current: voters.collect(), ..Voters::default() };
+    network.voters = Voters { current: voters.collect_set(), ..Voters::default() };
     let damaged = members.members.iter().filter(|m| m.damaged).map(|m| NodeId(m.node));
     let after = damaged.fold(network.without_member(NodeId(member.node)), |network, node| network.without(node));
     if after.voters.all().is_empty() {

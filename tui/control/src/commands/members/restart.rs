@@ -11,6 +11,7 @@ use raftdeck_shared::{
     cluster::NodeEntry,
     ids::{GroupId, NodeId},
 };
+use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use crate::{
@@ -169,10 +170,10 @@ async fn next<'a>(
     within: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
     let own = || folder.file.nodes.iter();
-    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
+    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect_set();
     let mut commits = BTreeMap::new();
     poll::until(within, async || {
-        let down = own().filter(|node| folder.process(node).is_none()).map(|node| node.id).collect();
+        let down = own().filter(|node| folder.process(node).is_none()).map(|node| node.id).collect_set();
         let view = View::gather(target).await.listing_groups();
         let groups: Vec<Readiness> = view.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
         if groups.is_empty() && left.is_disjoint(&down) {
@@ -238,7 +239,7 @@ fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -
         outgoing: group.network.voters.outgoing.clone(),
         wanted,
         moving_to: group.moving.map(|(_, to)| to),
-        ready: ready.map(|status| NodeId(status.node)).collect(),
+        ready: ready.map(|status| NodeId(status.node)).collect_set(),
     }
 }
 

@@ -1,11 +1,10 @@
 //! The cluster files differ, and are edited. All replicas keep exactly the finished jobs that the settings in the log keep.
 
-use std::collections::BTreeSet;
-
 use raftdeck_jobs::JobId;
 use raftdeck_protocol::retention::trim;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::cluster::{JobSettings, QueueSettings, RetentionScope};
+use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     groups::requests::{
@@ -28,7 +27,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let own_rule = QueueSettings { keep_finished: Some(1_000), keep_finished_days: None };
     let many = JobSettings {
         keep_finished_per: Some(scope),
-        queues: archives.iter().map(|queue| (queue.clone(), own_rule)).collect(),
+        queues: archives.iter().map(|queue| (queue.clone(), own_rule)).collect_map(),
         ..JobSettings::default()
     };
     let few = JobSettings { keep_finished: KEEP_FEW as u64, ..many.clone() };
@@ -90,12 +89,12 @@ async fn let_delete(client: &Client) {
 /// Checks which of these jobs each node has in its state databases.
 async fn expect(client: &Client, jobs: &[JobId], kept: &[JobId], law: &'static str) -> Result<(), Violation> {
     let jobs = jobs.to_vec();
-    let kept = BTreeSet::from_iter(kept.iter().copied());
+    let kept = kept.iter().copied().collect_set();
     let compare = move |world: &mut World| {
         for node in world.nodes.first().ids() {
             let is_stored =
                 |job: &JobId| matches!(world.group(GroupId(job.group())).stored_job(node, *job), Ok(Some(_)));
-            let stored = BTreeSet::from_iter(jobs.iter().copied().filter(is_stored));
+            let stored = jobs.iter().copied().filter(is_stored).collect_set();
             check(stored == kept, law, format_args!("{node} has {stored:?}, expected {kept:?}"))?;
         }
         Ok(())
