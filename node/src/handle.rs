@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use raftdeck_access::Users;
 use raftdeck_keys::Auth;
 use raftdeck_machine::LogFormat;
@@ -281,17 +282,19 @@ impl Handle {
     }
 
     /// The part of a query that is compiled only once.
-    async fn query_untyped(
+    fn query_untyped(
         &self,
         values: Vec<(u64, Bytes)>,
         query: UntypedQuery,
-    ) -> Result<Box<dyn Any + Send>, RequestError> {
-        let (answer, answered) = oneshot::channel();
-        let query: Query = Box::new(move |replica, persisted| {
-            let _ = answer.send(query(replica, persisted)); // The caller may have given up.
-        });
-        self.requests.send(FromCaller::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
-        answered.await.map_err(|_| RequestError::Stopping)
+    ) -> BoxFuture<'_, Result<Box<dyn Any + Send>, RequestError>> {
+        Box::pin(async move {
+            let (answer, answered) = oneshot::channel();
+            let query: Query = Box::new(move |replica, persisted| {
+                let _ = answer.send(query(replica, persisted)); // The caller may have given up.
+            });
+            self.requests.send(FromCaller::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
+            answered.await.map_err(|_| RequestError::Stopping)
+        })
     }
 
     /// Offers the replica values of keys that may be read again soon.

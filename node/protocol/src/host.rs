@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
-use futures_util::future::{Either, select};
+use futures_util::{
+    future::BoxFuture,
+    future::{Either, select},
+};
 use raftdeck_access::audit::Outcome;
 use raftdeck_jobs::{JobId, Name};
 use raftdeck_raft::GroupId;
@@ -146,15 +149,18 @@ pub enum Kind {
 }
 
 /// Asks the leader of a group, here or on another node. `default_timeout` is that for the default timing.
-pub async fn ask<H: Host, R: PeerRequest>(
-    host: &H,
+pub fn ask<'a, H: Host, R: PeerRequest>(
+    host: &'a H,
     group: GroupId,
-    caller: Option<&H::Caller>,
-    request: &R,
+    caller: Option<&'a H::Caller>,
+    request: &'a R,
     default_timeout: Duration,
-) -> Result<R::Reply, PeerError> {
-    let here = async { Box::pin(serve(host, group, caller, request.clone())).await };
-    at_leader(host, group, host.limit(default_timeout), here, |left| host.transmit(group, caller, request, left)).await
+) -> BoxFuture<'a, Result<R::Reply, PeerError>> {
+    Box::pin(async move {
+        let here = async { Box::pin(serve(host, group, caller, request.clone())).await };
+        at_leader(host, group, host.limit(default_timeout), here, |left| host.transmit(group, caller, request, left))
+            .await
+    })
 }
 
 /// Runs `here` if this node leads a group. If that does nothing, runs `there` with the time that is left.

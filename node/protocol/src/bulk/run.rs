@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::{future::BoxFuture, future::join_all};
 use raftdeck_jobs::{BulkChange, BulkStep, JobChange, JobId, Selection, limits::BULK_JOBS_MAX};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
@@ -87,22 +87,24 @@ impl<H: Host> Run<H> {
         self.steps.counts.subscribe()
     }
 
-    pub async fn run(mut self) -> Result<BulkReply, Status> {
-        let outcome = self.run_in_all_groups().await;
-        let Counts { done, skipped } = *self.steps.counts.borrow();
-        self.reply.finished = outcome.is_ok();
-        self.steps.end(outcome.is_ok()).await;
-        match outcome {
-            Ok(()) => {
-                Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
+    pub fn run(mut self) -> BoxFuture<'static, Result<BulkReply, Status>> {
+        Box::pin(async move {
+            let outcome = self.run_in_all_groups().await;
+            let Counts { done, skipped } = *self.steps.counts.borrow();
+            self.reply.finished = outcome.is_ok();
+            self.steps.end(outcome.is_ok()).await;
+            match outcome {
+                Ok(()) => {
+                    Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
+                }
+                Err(status) if self.has_begun => Err(Status::unknown(format!(
+                    "{} stopped after at least {done} jobs: {}",
+                    self.action,
+                    status.message()
+                ))),
+                Err(status) => Err(status),
             }
-            Err(status) if self.has_begun => Err(Status::unknown(format!(
-                "{} stopped after at least {done} jobs: {}",
-                self.action,
-                status.message()
-            ))),
-            Err(status) => Err(status),
-        }
+        })
     }
 
     async fn run_in_all_groups(&mut self) -> Result<(), Status> {

@@ -16,6 +16,7 @@ pub(super) mod scope;
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use raftdeck_access::audit::Outcome;
 use raftdeck_machine::Operation as _;
 use raftdeck_replica::group::{Applied, Op, Reply, audited};
@@ -136,20 +137,22 @@ pub(super) async fn within<T>(
 
 /// Waits until a majority has confirmed this leader after the call, and both what was committed then and `min_index` are
 /// applied. The caller may have that index from another node.
-pub(super) async fn until_readable(context: &NodeContext, min_index: u64) -> Result<(), Status> {
-    let (mut state, limit) = (context.handle.replica_state(), context.limit(READ_MAX));
-    let confirmed = async {
-        context.handle.control(Control::Read).await?;
-        state.wait_for(|state| state.applied >= min_index).await.map(drop).map_err(|_| RequestError::Stopping)
-    };
-    match timeout(limit, confirmed).await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(RequestError::Stopping)) => Err(stopping()),
-        Ok(Err(error)) => Err(refused(context, &error)),
-        Err(_) => Err(Status::unavailable(format!(
-            "no majority confirmed {} as leader within {} ms, or it has not applied index {min_index}",
-            context.book.name_of(context.node),
-            limit.as_millis()
-        ))),
-    }
+pub(super) fn until_readable(context: &NodeContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
+    Box::pin(async move {
+        let (mut state, limit) = (context.handle.replica_state(), context.limit(READ_MAX));
+        let confirmed = async {
+            context.handle.control(Control::Read).await?;
+            state.wait_for(|state| state.applied >= min_index).await.map(drop).map_err(|_| RequestError::Stopping)
+        };
+        match timeout(limit, confirmed).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(RequestError::Stopping)) => Err(stopping()),
+            Ok(Err(error)) => Err(refused(context, &error)),
+            Err(_) => Err(Status::unavailable(format!(
+                "no majority confirmed {} as leader within {} ms, or it has not applied index {min_index}",
+                context.book.name_of(context.node),
+                limit.as_millis()
+            ))),
+        }
+    })
 }

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use prost::Message as _;
 use raftdeck_access::audit::Note;
 use raftdeck_host::clock::wall_ms;
@@ -139,25 +140,28 @@ impl Store {
         self.enter_as(Arc::new(Caller::of(request)), needs_leader(request))
     }
 
-    async fn enter_as(&self, caller: Arc<Caller>, needs_leader: bool) -> Result<Store, Status> {
-        let entered = |sender| Store { shared: Arc::clone(&self.shared), sender, caller: Some(Arc::clone(&caller)) };
-        if !self.has_replica(self.context.table.borrow().as_ref()) {
-            return Err(self.no_replica());
-        }
-        if needs_leader {
-            let mut replica_state = self.handle().replica_state();
-            let elected = timeout(
-                self.context.limit(LEADER_WAIT_MAX),
-                replica_state.wait_for(|replica_state| replica_state.leader.is_some()),
-            );
-            elected.await.map(drop).map_err(|_| no_leader())?;
-        }
-        if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
-            return Ok(entered(sender));
-        }
-        // The user may be newer than the state of this node.
-        Box::pin(self.try_catch_up()).await;
-        self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
+    fn enter_as(&self, caller: Arc<Caller>, needs_leader: bool) -> BoxFuture<'_, Result<Store, Status>> {
+        Box::pin(async move {
+            let entered =
+                |sender| Store { shared: Arc::clone(&self.shared), sender, caller: Some(Arc::clone(&caller)) };
+            if !self.has_replica(self.context.table.borrow().as_ref()) {
+                return Err(self.no_replica());
+            }
+            if needs_leader {
+                let mut replica_state = self.handle().replica_state();
+                let elected = timeout(
+                    self.context.limit(LEADER_WAIT_MAX),
+                    replica_state.wait_for(|replica_state| replica_state.leader.is_some()),
+                );
+                elected.await.map(drop).map_err(|_| no_leader())?;
+            }
+            if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
+                return Ok(entered(sender));
+            }
+            // The user may be newer than the state of this node.
+            self.try_catch_up().await;
+            self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
+        })
     }
 
     /// Establishes who a caller is to the keys of this group. It joins the prefixes of its user, etcd's users here, and the guard of group 1.
@@ -259,55 +263,59 @@ impl Store {
     }
 
     /// Executes an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
-    pub(super) async fn run(&self, op: Op) -> Result<Reply, Status> {
-        if op.only_reads() {
-            self.catch_up().await?;
-            return self.read_here(op).await;
-        }
-        let op = self.prepare(op)?;
-        // Permissions are enforced on apply. This early check keeps large denied operations out of the log.
-        let check = || {
-            self.check(|rights| match op.split().1 {
-                Op::Do(action) | Op::Large(action) => rights.check_action(action),
-                Op::Auth(_) => rights.check_root(),
-                _ => Ok(()),
-            })
-        };
-        if check().is_err() {
-            Box::pin(self.catch_up()).await?;
-            check()?;
-        }
-        if let Op::Do(Action::Delete(Delete { span, .. })) = op.split().1
-            && span.single().is_none()
-        {
-            let span = span.clone();
-            self.query(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
-        }
-        if let Op::Do(action) | Op::Large(action) = op.split().1
-            && action.needs_many_values()
-        {
-            let (action, bytes_max) = (action.clone(), self.context.budget.state_bytes / 4);
-            self.query(move |keys| keys.check_values(&action, bytes_max)).await?.map_err(Status::resource_exhausted)?;
-        }
-        if op.adds()
-            && let Some(caller) = &self.caller
-        {
-            self.held.check_share(self.handle(), &caller.principal).await?;
-        }
-        let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
-        let _call = call.transpose().map_err(|_| too_many())?;
-        let Some(mut record) = self.record_of(&op).map(Box::new) else {
-            return self.propose(op, None).await.and_then(accepted);
-        };
-        let note = record.replicate(&self.context);
-        record.begin(&self.context).await;
-        let reply = self.propose(op, note).await;
-        let outcome = match &reply {
-            Ok(reply) => outcome_of_keys(reply),
-            Err(status) => outcome_of_error(status).filter(|_| !is_no_leader(status)),
-        };
-        record.end(&self.context, outcome);
-        accepted(reply?)
+    pub(super) fn run(&self, op: Op) -> BoxFuture<'_, Result<Reply, Status>> {
+        Box::pin(async move {
+            if op.only_reads() {
+                self.catch_up().await?;
+                return self.read_here(op).await;
+            }
+            let op = self.prepare(op)?;
+            // Permissions are enforced on apply. This early check keeps large denied operations out of the log.
+            let check = || {
+                self.check(|rights| match op.split().1 {
+                    Op::Do(action) | Op::Large(action) => rights.check_action(action),
+                    Op::Auth(_) => rights.check_root(),
+                    _ => Ok(()),
+                })
+            };
+            if check().is_err() {
+                self.catch_up().await?;
+                check()?;
+            }
+            if let Op::Do(Action::Delete(Delete { span, .. })) = op.split().1
+                && span.single().is_none()
+            {
+                let span = span.clone();
+                self.query(move |keys| keys.check_delete(&span)).await?.map_err(refused)?;
+            }
+            if let Op::Do(action) | Op::Large(action) = op.split().1
+                && action.needs_many_values()
+            {
+                let (action, bytes_max) = (action.clone(), self.context.budget.state_bytes / 4);
+                self.query(move |keys| keys.check_values(&action, bytes_max))
+                    .await?
+                    .map_err(Status::resource_exhausted)?;
+            }
+            if op.adds()
+                && let Some(caller) = &self.caller
+            {
+                self.held.check_share(self.handle(), &caller.principal).await?;
+            }
+            let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
+            let _call = call.transpose().map_err(|_| too_many())?;
+            let Some(mut record) = self.record_of(&op).map(Box::new) else {
+                return self.propose(op, None).await.and_then(accepted);
+            };
+            let note = record.replicate(&self.context);
+            record.begin(&self.context).await;
+            let reply = self.propose(op, note).await;
+            let outcome = match &reply {
+                Ok(reply) => outcome_of_keys(reply),
+                Err(status) => outcome_of_error(status).filter(|_| !is_no_leader(status)),
+            };
+            record.end(&self.context, outcome);
+            accepted(reply?)
+        })
     }
 
     /// Brings a change to the leader, and waits for its last piece.
@@ -346,8 +354,8 @@ impl Store {
     }
 
     /// Answers a read from the state of this node, which may be behind the leader.
-    pub(super) async fn read_here(&self, op: Op) -> Result<Reply, Status> {
-        self.scan(op, Scan::new).await
+    pub(super) fn read_here(&self, op: Op) -> BoxFuture<'_, Result<Reply, Status>> {
+        Box::pin(async move { self.scan(op, Scan::new).await })
     }
 
     pub(super) async fn scan(&self, op: Op, begin: fn(Op) -> Scan) -> Result<Reply, Status> {
@@ -489,18 +497,20 @@ impl Store {
     /// Waits until this node has applied everything that any node has acknowledged so far (Raft's read index).
     ///
     /// One round runs at a time, and serves all callers that came before it started.
-    pub(super) async fn catch_up(&self) -> Result<(), Status> {
-        let round_at_arrival = self.started_round.load(Ordering::SeqCst);
-        let caught_up = async {
-            let mut finished = self.finished_round.lock().await;
-            if *finished <= round_at_arrival {
-                let round = self.started_round.fetch_add(1, Ordering::SeqCst) + 1;
-                Box::pin(self.reach_leader()).await?;
-                *finished = round;
-            }
-            Ok(())
-        };
-        timeout(self.context.limit(CHANGE_MAX), caught_up).await.map_err(|_| no_leader())?
+    pub(super) fn catch_up(&self) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(async move {
+            let round_at_arrival = self.started_round.load(Ordering::SeqCst);
+            let caught_up = async {
+                let mut finished = self.finished_round.lock().await;
+                if *finished <= round_at_arrival {
+                    let round = self.started_round.fetch_add(1, Ordering::SeqCst) + 1;
+                    Box::pin(self.reach_leader()).await?;
+                    *finished = round;
+                }
+                Ok(())
+            };
+            timeout(self.context.limit(CHANGE_MAX), caught_up).await.map_err(|_| no_leader())?
+        })
     }
 
     async fn reach_leader(&self) -> Result<(), Status> {

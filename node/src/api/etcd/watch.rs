@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt as _, stream::BoxStream};
+use futures_util::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use prost::Message as _;
 use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken};
 use raftdeck_shared::{
@@ -98,41 +98,43 @@ impl watch_server::Watch for Store {
 
 impl Stream {
     /// Serves the client until it goes. One that has said all continues to listen.
-    async fn run(mut self, requests: Streaming<pb::WatchRequest>, needs_leader: bool) {
-        let (store, mut requests) = (self.store.clone(), requests.ready_chunks(REQUESTS_MAX));
-        let progress_every = Duration::from_secs(store.context.cluster.keys.progress_every_s.into());
-        let (wake, responses) = (Arc::clone(&self.wake), self.responses.clone());
-        let mut is_open = true;
-        let mut reports = interval_at(Instant::now() + progress_every, progress_every);
-        reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let cannot_serve = async {
-            tokio::select! {
-                () = store.leader_lost(), if needs_leader => no_leader(),
-                status = store.moved_away() => status,
-            }
-        };
-        tokio::pin!(cannot_serve);
-        loop {
-            let served = tokio::select! {
-                request = requests.next(), if is_open => match request {
-                    Some(requests) => self.take_all(requests).await,
-                    None => {
-                        is_open = false;
-                        Ok(())
+    fn run(mut self, requests: Streaming<pb::WatchRequest>, needs_leader: bool) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (store, mut requests) = (self.store.clone(), requests.ready_chunks(REQUESTS_MAX));
+            let progress_every = Duration::from_secs(store.context.cluster.keys.progress_every_s.into());
+            let (wake, responses) = (Arc::clone(&self.wake), self.responses.clone());
+            let mut is_open = true;
+            let mut reports = interval_at(Instant::now() + progress_every, progress_every);
+            reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let cannot_serve = async {
+                tokio::select! {
+                    () = store.leader_lost(), if needs_leader => no_leader(),
+                    status = store.moved_away() => status,
+                }
+            };
+            tokio::pin!(cannot_serve);
+            loop {
+                let served = tokio::select! {
+                    request = requests.next(), if is_open => match request {
+                        Some(requests) => self.take_all(requests).await,
+                        None => {
+                            is_open = false;
+                            Ok(())
+                        }
+                    },
+                    () = wake.notified() => self.send_all().await,
+                    _ = reports.tick() => self.report_quiet().await,
+                    status = &mut cannot_serve => {
+                        let _ = responses.send((Err(status), None)).await; // Fails if the client has gone.
+                        return;
                     }
-                },
-                () = wake.notified() => self.send_all().await,
-                _ = reports.tick() => self.report_quiet().await,
-                status = &mut cannot_serve => {
-                    let _ = responses.send((Err(status), None)).await; // Fails if the client has gone.
+                    () = responses.closed() => return,
+                };
+                if served.is_err() {
                     return;
                 }
-                () = responses.closed() => return,
-            };
-            if served.is_err() {
-                return;
             }
-        }
+        })
     }
 
     async fn send(&self, response: pb::WatchResponse) -> Result<(), Gone> {

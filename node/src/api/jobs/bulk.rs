@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use raftdeck_jobs::JobId;
 use raftdeck_protocol::{
     bulk::{Counts, Run},
@@ -58,23 +59,25 @@ pub(super) fn prepare(forwarder: &Forwarder, caller: &Caller, request: &BulkRequ
     Run::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request))
 }
 
-pub(super) async fn retry_dependents(
-    forwarder: &Forwarder,
-    caller: &Caller,
+pub(super) fn retry_dependents<'a>(
+    forwarder: &'a Forwarder,
+    caller: &'a Caller,
     request: RetryDependentsRequest,
-) -> Result<BulkReply, Status> {
-    let mut parents = Vec::from_iter(request.parents.into_iter().map(JobId));
-    let Some(RetryRequest { id, force, .. }) = request.retry else {
-        return dependents::retry(forwarder.clone(), caller.clone(), &parents).await;
-    };
-    let own = forwarder.retry(RetryRequest { id, force, keep_waiting: true, session: None }, caller).await?;
-    if own.frees_dependents() {
-        parents.push(JobId(id));
-    }
-    match dependents::retry(forwarder.clone(), caller.clone(), &parents).await {
-        Ok(reply) => Ok(BulkReply { retry: Some(own), ..reply }),
-        Err(status) => Err(Status::unknown(format!("job {id} was retried, but {}", status.message()))),
-    }
+) -> BoxFuture<'a, Result<BulkReply, Status>> {
+    Box::pin(async move {
+        let mut parents = Vec::from_iter(request.parents.into_iter().map(JobId));
+        let Some(RetryRequest { id, force, .. }) = request.retry else {
+            return dependents::retry(forwarder.clone(), caller.clone(), &parents).await;
+        };
+        let own = forwarder.retry(RetryRequest { id, force, keep_waiting: true, session: None }, caller).await?;
+        if own.frees_dependents() {
+            parents.push(JobId(id));
+        }
+        match dependents::retry(forwarder.clone(), caller.clone(), &parents).await {
+            Ok(reply) => Ok(BulkReply { retry: Some(own), ..reply }),
+            Err(status) => Err(Status::unknown(format!("job {id} was retried, but {}", status.message()))),
+        }
+    })
 }
 
 impl BulkService {

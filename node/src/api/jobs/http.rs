@@ -33,8 +33,8 @@ impl Node for ForCaller {
             _ => Wait::Uncounted,
         };
         let outcome: Answer<'_, Outcome> = match self.fan_out.forwarder.router.count() {
-            1 => Box::pin(self.fan_out.forwarder.send(GroupId::FIRST, request, &self.caller)),
-            _ => Box::pin(self.fan_out.execute(request, &self.caller)),
+            1 => self.fan_out.forwarder.send(GroupId::FIRST, request, &self.caller),
+            _ => self.fan_out.execute(request, &self.caller),
         };
         Box::pin(async move { wait.end_with(outcome.await?) })
     }

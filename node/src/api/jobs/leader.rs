@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Op, Reply};
@@ -52,24 +53,30 @@ impl Leader {
     }
 
     /// Executes an operation that has passed its checks.
-    pub(super) async fn execute(&self, prepared: Prepared, caller: &Caller) -> Result<Applied, Status> {
-        let Prepared { details, proposal, call } = prepared;
-        if let Some(job) = details.job
-            && caller.principal.queues().is_some()
-        {
-            // To this caller, the jobs of other queues do not exist.
-            self.read_job(wire::GetRequest { id: job.0, ..Default::default() }, caller).await?;
-        }
-        if let (Op::Delete(delete), Some(_)) = (&proposal.op, caller.principal.queues()) {
-            Box::pin(self.check_own(&delete.jobs, caller)).await?;
-        }
-        let decided = async {
-            match self.reads_first(&proposal.op) {
-                true => Box::pin(self.read_and_propose(proposal, details.clone(), caller)).await,
-                false => self.group.propose(proposal).await,
+    pub(super) fn execute<'a>(
+        &'a self,
+        prepared: Prepared,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Applied, Status>> {
+        Box::pin(async move {
+            let Prepared { details, proposal, call } = prepared;
+            if let Some(job) = details.job
+                && caller.principal.queues().is_some()
+            {
+                // To this caller, the jobs of other queues do not exist.
+                self.read_job(wire::GetRequest { id: job.0, ..Default::default() }, caller).await?;
             }
-        };
-        self.complete(&details, call.run(&self.group.context, decided, outcome_of_jobs).await?).await
+            if let (Op::Delete(delete), Some(_)) = (&proposal.op, caller.principal.queues()) {
+                Box::pin(self.check_own(&delete.jobs, caller)).await?;
+            }
+            let decided = async {
+                match self.reads_first(&proposal.op) {
+                    true => self.read_and_propose(proposal, details.clone(), caller).await,
+                    false => self.group.propose(proposal).await,
+                }
+            };
+            self.complete(&details, call.run(&self.group.context, decided, outcome_of_jobs).await?).await
+        })
     }
 
     /// Refuses jobs of other queues than those of the caller. A job that is gone passes, because the call may be a repeated one.
@@ -108,29 +115,36 @@ impl Leader {
     }
 
     /// Reads a job, at once or when it has finished. The read is linearizable.
-    pub(super) async fn read_job(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
-        let id = JobId(request.id);
-        until_readable(&self.group.context, request.min_index).await?;
-        let (mut job, mut applied) = self.group.find_existing(id).await?;
-        if !caller.principal.may_use(&job.queue) {
-            return Err(no_job(id));
-        }
-        if !job.state.is_final() && request.wait_ms > 0 {
-            drop(job); // Its payload is not held during the wait.
-            self.group.waiters.wait(id, Duration::from_millis(request.wait_ms)).await;
-            self.group.must_lead()?;
-            (job, applied) = self.group.find_existing(id).await?;
-        }
-        let mut shown = job_to_wire(&job, true);
-        if !job.state.is_final() {
-            self.add_relatives(&mut shown, caller).await?;
-            let executors = crate::status::problems::executors(&self.group.context);
-            let elsewhere = self.group.context.problems.workers_outside(self.group.id());
-            let reason = self.group.read_jobs(move |jobs, _| {
-                Inspection { jobs, executors: &executors, elsewhere: &elsewhere, now_ms: wall_ms() }.wait_reason(&job)
-            });
-            shown.wait_reason = reason.await?.unwrap_or_default();
-        }
-        Ok(wire::GetReply { job: Some(shown), applied })
+    pub(super) fn read_job<'a>(
+        &'a self,
+        request: wire::GetRequest,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<wire::GetReply, Status>> {
+        Box::pin(async move {
+            let id = JobId(request.id);
+            until_readable(&self.group.context, request.min_index).await?;
+            let (mut job, mut applied) = self.group.find_existing(id).await?;
+            if !caller.principal.may_use(&job.queue) {
+                return Err(no_job(id));
+            }
+            if !job.state.is_final() && request.wait_ms > 0 {
+                drop(job); // Its payload is not held during the wait.
+                self.group.waiters.wait(id, Duration::from_millis(request.wait_ms)).await;
+                self.group.must_lead()?;
+                (job, applied) = self.group.find_existing(id).await?;
+            }
+            let mut shown = job_to_wire(&job, true);
+            if !job.state.is_final() {
+                self.add_relatives(&mut shown, caller).await?;
+                let executors = crate::status::problems::executors(&self.group.context);
+                let elsewhere = self.group.context.problems.workers_outside(self.group.id());
+                let reason = self.group.read_jobs(move |jobs, _| {
+                    Inspection { jobs, executors: &executors, elsewhere: &elsewhere, now_ms: wall_ms() }
+                        .wait_reason(&job)
+                });
+                shown.wait_reason = reason.await?.unwrap_or_default();
+            }
+            Ok(wire::GetReply { job: Some(shown), applied })
+        })
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
+use futures_util::{future::BoxFuture, future::join_all};
 use raftdeck_jobs::{JobId, Op, Parcel, Parent, Reply, Submit};
 use raftdeck_protocol::{
     LocalGroup as _, OTHER_GROUP_MAX,
@@ -30,33 +30,40 @@ impl Leader {
     }
 
     /// Executes such an operation, and reads again if a reading is outdated. The caller sets the time limit.
-    pub(super) async fn read_and_propose(
-        &self,
+    pub(super) fn read_and_propose<'a>(
+        &'a self,
         proposal: Proposal,
         mut details: Details,
-        caller: &Caller,
-    ) -> Result<Applied, Status> {
-        loop {
-            let applied = match &proposal.op {
-                Op::Retry(retry) => {
-                    let lookup = self.group.look_up(retry.job).await?;
-                    let retry =
-                        lookups::retry_of(&self.forwarder, &self.group, &lookup, details.force, details.keep_waiting)
-                            .await?;
-                    self.group.propose(Proposal { op: Op::Retry(retry), ..proposal.clone() }).await?
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Applied, Status>> {
+        Box::pin(async move {
+            loop {
+                let applied = match &proposal.op {
+                    Op::Retry(retry) => {
+                        let lookup = self.group.look_up(retry.job).await?;
+                        let retry = lookups::retry_of(
+                            &self.forwarder,
+                            &self.group,
+                            &lookup,
+                            details.force,
+                            details.keep_waiting,
+                        )
+                        .await?;
+                        self.group.propose(Proposal { op: Op::Retry(retry), ..proposal.clone() }).await?
+                    }
+                    Op::Submit(submit) => self.submit_checked(submit, &proposal, caller).await?,
+                    Op::SetSchedule(set) => {
+                        schedule_names::set_unique(&self.forwarder, &self.group, &set.name, &proposal).await?
+                    }
+                    _ => self.group.propose(proposal.clone()).await?,
+                };
+                if !applied.reply.is_outdated() {
+                    return Ok(applied);
                 }
-                Op::Submit(submit) => self.submit_checked(submit, &proposal, caller).await?,
-                Op::SetSchedule(set) => {
-                    schedule_names::set_unique(&self.forwarder, &self.group, &set.name, &proposal).await?
-                }
-                _ => self.group.propose(proposal.clone()).await?,
-            };
-            if !applied.reply.is_outdated() {
-                return Ok(applied);
+                // The job had finished. If it is blocked now, another retry was first.
+                details.keep_waiting = true;
             }
-            // The job had finished. If it is blocked now, another retry was first.
-            details.keep_waiting = true;
-        }
+        })
     }
 
     async fn submit_checked(&self, submit: &Submit, proposal: &Proposal, caller: &Caller) -> Result<Applied, Status> {

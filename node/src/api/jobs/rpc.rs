@@ -1,5 +1,6 @@
 //! The gRPC service `Jobs`: one method for each request. Each finds the group, or passes the request to all that it concerns.
 
+use futures_util::future::BoxFuture;
 use raftdeck_jobs::limits::SESSION_TTL_MS;
 use raftdeck_protocol::{LocalGroup as _, claims};
 use raftdeck_raft::GroupId;
@@ -34,22 +35,24 @@ impl JobsService {
     }
 
     /// Executes an operation that came as a request of its own.
-    async fn perform<O: Serve>(&self, request: Request<O>) -> Answer<O::Reply> {
-        let caller = Caller::of(&request);
-        if self.router.passes_on(&request) {
-            let outcome = Box::pin(self.fan_out.execute(request.into_inner().into_call(), &caller)).await?;
-            let reply = O::reply(outcome).ok_or_else(|| Status::unknown("a node replied to another operation"))?;
-            return Ok(Response::new(reply));
-        }
-        let group = match self.router.count() {
-            1 => GroupId::FIRST,
-            _ => self.router.group_for(self.router.named(&request), &mut request.get_ref().clone().into_call())?,
-        };
-        let leader = self.forwarder.leader_here(group)?;
-        let prepared = operations::prepare(&leader.group, request.into_inner(), &caller)?;
-        let details = prepared.details.clone();
-        let applied = leader.execute(prepared, &caller).await?;
-        operations::answer::<O>(details, applied).map(Response::new)
+    fn perform<O: Serve + 'static>(&self, request: Request<O>) -> BoxFuture<'_, Answer<O::Reply>> {
+        Box::pin(async move {
+            let caller = Caller::of(&request);
+            if self.router.passes_on(&request) {
+                let outcome = self.fan_out.execute(request.into_inner().into_call(), &caller).await?;
+                let reply = O::reply(outcome).ok_or_else(|| Status::unknown("a node replied to another operation"))?;
+                return Ok(Response::new(reply));
+            }
+            let group = match self.router.count() {
+                1 => GroupId::FIRST,
+                _ => self.router.group_for(self.router.named(&request), &mut request.get_ref().clone().into_call())?,
+            };
+            let leader = self.forwarder.leader_here(group)?;
+            let prepared = operations::prepare(&leader.group, request.into_inner(), &caller)?;
+            let details = prepared.details.clone();
+            let applied = leader.execute(prepared, &caller).await?;
+            operations::answer::<O>(details, applied).map(Response::new)
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
+use futures_util::future::BoxFuture;
 use raftdeck_jobs::{Free, FreeCursor, Holding, Jobs, Op, Reply, SetShare, Share};
 use raftdeck_machine::{decode, encode};
 use raftdeck_protocol::{LocalGroup as _, unexpected};
@@ -93,46 +94,56 @@ fn check_user(user: &str, caller: &Caller) -> Result<(), Status> {
         .map_err(|_| Status::invalid_argument("expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -"))
 }
 
-async fn propose_audited(group: &Group, caller: &Caller, op: Op, change: wire::ShareChange) -> Result<Applied, Status> {
-    let context = &group.context;
-    let mut record = Record::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
-    let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
-    Call::begin(context, caller, 0, Some(record))?.run(context, group.propose(proposal), outcome_of_jobs).await
+fn propose_audited<'a>(
+    group: &'a Group,
+    caller: &'a Caller,
+    op: Op,
+    change: wire::ShareChange,
+) -> BoxFuture<'a, Result<Applied, Status>> {
+    Box::pin(async move {
+        let context = &group.context;
+        let mut record =
+            Record::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
+        let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
+        Call::begin(context, caller, 0, Some(record))?.run(context, group.propose(proposal), outcome_of_jobs).await
+    })
 }
 
 /// Takes steps at the pace of the state database. The first one carries `change` into the audit log.
-async fn free(
-    group: &Group,
-    caller: &Caller,
+fn free<'a>(
+    group: &'a Group,
+    caller: &'a Caller,
     mut step: Free,
     change: wire::ShareChange,
-) -> Result<wire::FreeShareReply, Status> {
-    let mut unrecorded = Some(change);
-    let end = Instant::now() + FREE_FOR;
-    let mut sum = wire::FreeShareReply::default();
-    while Instant::now() < end {
-        if !group.handle().query(|replica, _| replica.has_room_for_bulk_step()).await.map_err(|_| stopping())? {
-            sleep(BACKPRESSURE_PAUSE).await;
-            continue;
+) -> BoxFuture<'a, Result<wire::FreeShareReply, Status>> {
+    Box::pin(async move {
+        let mut unrecorded = Some(change);
+        let end = Instant::now() + FREE_FOR;
+        let mut sum = wire::FreeShareReply::default();
+        while Instant::now() < end {
+            if !group.handle().query(|replica, _| replica.has_room_for_bulk_step()).await.map_err(|_| stopping())? {
+                sleep(BACKPRESSURE_PAUSE).await;
+                continue;
+            }
+            let op = Op::Free(step.clone());
+            let applied = match unrecorded.take() {
+                Some(change) => propose_audited(group, caller, op, change).await,
+                None => group.propose_own(op).await,
+            };
+            let freed = match applied.map(|applied| applied.reply) {
+                Ok(Reply::Freed(freed)) => freed,
+                Ok(other) => return Err(unexpected(&other)),
+                // An error would say that nothing was done. The next call meets it again.
+                Err(_) if sum.keys + sum.jobs > 0 => break,
+                Err(status) => return Err(status),
+            };
+            sum.keys += freed.keys;
+            sum.jobs += freed.jobs;
+            let Some(next) = freed.next else { return Ok(sum) };
+            step.from = next;
         }
-        let op = Op::Free(step.clone());
-        let applied = match unrecorded.take() {
-            Some(change) => propose_audited(group, caller, op, change).await,
-            None => group.propose_own(op).await,
-        };
-        let freed = match applied.map(|applied| applied.reply) {
-            Ok(Reply::Freed(freed)) => freed,
-            Ok(other) => return Err(unexpected(&other)),
-            // An error would say that nothing was done. The next call meets it again.
-            Err(_) if sum.keys + sum.jobs > 0 => break,
-            Err(status) => return Err(status),
-        };
-        sum.keys += freed.keys;
-        sum.jobs += freed.jobs;
-        let Some(next) = freed.next else { return Ok(sum) };
-        step.from = next;
-    }
-    Ok(wire::FreeShareReply { cursor: encode(&step.from, 16).into(), ..sum })
+        Ok(wire::FreeShareReply { cursor: encode(&step.from, 16).into(), ..sum })
+    })
 }
 
 fn usage(jobs: &Jobs, user: &str, group: u64) -> wire::ShareUsage {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures_util::{StreamExt as _, future::BoxFuture, future::join_all, stream::FuturesUnordered};
 use raftdeck_jobs::{Op, SessionId};
 use raftdeck_machine::SessionOwner;
 use raftdeck_protocol::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
@@ -65,25 +65,31 @@ impl FanOut {
     }
 
     /// Executes an operation in the groups that it concerns.
-    pub(crate) async fn execute(&self, mut request: Request, caller: &Caller) -> Result<Outcome, Status> {
-        let session = *request.session();
-        if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
-            return Err(self.forwarder.router.session_without_group());
-        }
-        let _quota = self.check(&mut request, caller)?;
-        let turn = self.forwarder.router.turn(session);
-        let scope = Scope::of(&request, self.forwarder.router.count());
-        let only_group = match &scope {
-            Ok(Scope::Any(groups)) => groups.in_turn(turn).next(),
-            Ok(Scope::Each(groups) | Scope::Split(groups)) => groups.only(),
-            Err(_) => None,
-        };
-        let outcome = match only_group {
-            Some(group) => self.forwarder.send(group, request, caller).await,
-            // This future is large. Without the box, every call would allocate and copy it.
-            None => Box::pin(self.execute_in_several(scope, request, turn, caller)).await,
-        };
-        outcome.map_err(without_count)
+    pub(crate) fn execute<'a>(
+        &'a self,
+        mut request: Request,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Outcome, Status>> {
+        Box::pin(async move {
+            let session = *request.session();
+            if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
+                return Err(self.forwarder.router.session_without_group());
+            }
+            let _quota = self.check(&mut request, caller)?;
+            let turn = self.forwarder.router.turn(session);
+            let scope = Scope::of(&request, self.forwarder.router.count());
+            let only_group = match &scope {
+                Ok(Scope::Any(groups)) => groups.in_turn(turn).next(),
+                Ok(Scope::Each(groups) | Scope::Split(groups)) => groups.only(),
+                Err(_) => None,
+            };
+            let outcome = match only_group {
+                Some(group) => self.forwarder.send(group, request, caller).await,
+                // This future is large. Without the box, every call would allocate and copy it.
+                None => Box::pin(self.execute_in_several(scope, request, turn, caller)).await,
+            };
+            outcome.map_err(without_count)
+        })
     }
 
     /// Refuses what is wrong with any part before a group has done its own, and confines a claim to the queues of its caller.

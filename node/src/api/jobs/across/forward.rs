@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use prost::Message;
 use raftdeck_protocol::{Host as _, LocalGroup as _, is_not_done};
 use raftdeck_raft::GroupId;
@@ -71,42 +72,46 @@ impl Forwarder {
     }
 
     /// Executes an operation in one group, here or at its leader.
-    pub(crate) async fn send(
-        &self,
+    pub(crate) fn send<'a>(
+        &'a self,
         group: GroupId,
         request: call::Request,
-        caller: &Caller,
-    ) -> Result<Outcome, Status> {
-        let leader = self.leader_here(group)?;
-        if leader.group.leads() {
-            match Box::pin(leader.call(request.clone(), caller)).await {
-                Err(status) if is_not_done(&status) => {}
-                outcome => return outcome,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Outcome, Status>> {
+        Box::pin(async move {
+            let leader = self.leader_here(group)?;
+            if leader.group.leads() {
+                match Box::pin(leader.call(request.clone(), caller)).await {
+                    Err(status) if is_not_done(&status) => {}
+                    outcome => return outcome,
+                }
             }
-        }
-        let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
-        let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-        let within = self.limit(LEADER_MAX);
-        let place = if wait_ms > 0 { self.peers.place_to_wait() } else { None };
-        let outcome = if wait_ms == 0 || place.is_some() {
-            let lane = place.as_ref().map_or(&self.peers.client, |place| place.client);
-            self.aimed(lane, group, Some(caller)).forward_call(&request, (within, grace), is_not_done).await
-        } else {
-            let client = self.client_of(group, Some(caller), true);
-            let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
-            let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, within, grace)).await;
-            answer.map(|answer| match answer.outcome {
-                Some(Outcome::Failure(failure)) => Err(calls::status(failure)),
-                outcome => outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
-            })
-        };
-        match outcome {
-            Ok(outcome) => outcome,
-            // The leader runs an older release, so the caller must go there itself.
-            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Box::pin(leader.call(request, caller)).await,
-            Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
-            Err(error) => Err(not_done(error)),
-        }
+            let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
+            let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
+            let within = self.limit(LEADER_MAX);
+            let place = if wait_ms > 0 { self.peers.place_to_wait() } else { None };
+            let outcome = if wait_ms == 0 || place.is_some() {
+                let lane = place.as_ref().map_or(&self.peers.client, |place| place.client);
+                self.aimed(lane, group, Some(caller)).forward_call(&request, (within, grace), is_not_done).await
+            } else {
+                let client = self.client_of(group, Some(caller), true);
+                let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
+                let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, within, grace)).await;
+                answer.map(|answer| match answer.outcome {
+                    Some(Outcome::Failure(failure)) => Err(calls::status(failure)),
+                    outcome => outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
+                })
+            };
+            match outcome {
+                Ok(outcome) => outcome,
+                // The leader runs an older release, so the caller must go there itself.
+                Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
+                    Box::pin(leader.call(request, caller)).await
+                }
+                Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
+                Err(error) => Err(not_done(error)),
+            }
+        })
     }
 
     /// Retries one job, and waits for an election in its group.

@@ -34,14 +34,16 @@ use crate::{
 };
 
 impl Forwarder {
-    pub(crate) async fn serve_forwarded(
+    pub(crate) fn serve_forwarded(
         &self,
         mut request: wire::ForwardRequest,
         node: Caller,
-    ) -> Result<Vec<u8>, Status> {
-        let leader = self.leader_here(GroupId(request.group))?;
-        let caller = node.on_behalf_of(&request.origin.take().unwrap_or_default(), &leader.group.context.book)?;
-        caller.while_unchanged(serve(&leader, request, &caller)).await
+    ) -> BoxFuture<'_, Result<Vec<u8>, Status>> {
+        Box::pin(async move {
+            let leader = self.leader_here(GroupId(request.group))?;
+            let caller = node.on_behalf_of(&request.origin.take().unwrap_or_default(), &leader.group.context.book)?;
+            caller.while_unchanged(serve(&leader, request, &caller)).await
+        })
     }
 }
 
@@ -67,7 +69,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
         Method::AwaitJobs => {
             wire::AwaitJobsReply { available: group.until_claimable(message(bytes)?, caller).await? }.encode_to_vec()
         }
-        Method::Get => Box::pin(leader.read_job(message(bytes)?, caller)).await?.encode_to_vec(),
+        Method::Get => leader.read_job(message(bytes)?, caller).await?.encode_to_vec(),
         Method::List => Box::pin(page::list(group, &message(bytes)?, caller)).await?.encode_to_vec(),
         Method::Limits => group.read_limits(message(bytes)?, caller).await?.encode_to_vec(),
         Method::Workers => group.read_workers(message(bytes)?).await?.encode_to_vec(),

@@ -2,6 +2,7 @@
 
 use std::{ops::ControlFlow, time::Instant};
 
+use futures_util::future::BoxFuture;
 use prost::Message as _;
 use raftdeck_host::{clock::wall_ms, legacy};
 use raftdeck_jobs::{Job, JobId};
@@ -39,41 +40,44 @@ const LIST_MAX: u32 = 1000;
 /// Maximum of the discarded jobs that are counted for each list.
 const DISCARDED_MAX: u32 = 100_000;
 
-pub(crate) async fn list(
-    group: &Group,
-    request: &wire::ListRequest,
-    caller: &Caller,
-) -> Result<wire::ListReply, Status> {
-    let query = query_of(request, &caller.principal)?;
-    let limit = limit_of(request)?;
-    let mut as_of = AsOf::parse(&request.as_of)?;
-    until_readable(&group.context, request.min_index).await?;
-    let has_other_groups = group.group_count() > 1;
-    let before = match (request.before_id, request.before_ms) {
-        (0, _) => JobId(u64::MAX),
-        (id, Some(submitted_at_ms @ 1..)) if has_other_groups && group_of_job(id) != group.id() => {
-            position::seek(group, Position { submitted_at_ms, id }).await?
+pub(crate) fn list<'a>(
+    group: &'a Group,
+    request: &'a wire::ListRequest,
+    caller: &'a Caller,
+) -> BoxFuture<'a, Result<wire::ListReply, Status>> {
+    Box::pin(async move {
+        let query = query_of(request, &caller.principal)?;
+        let limit = limit_of(request)?;
+        let mut as_of = AsOf::parse(&request.as_of)?;
+        until_readable(&group.context, request.min_index).await?;
+        let has_other_groups = group.group_count() > 1;
+        let before = match (request.before_id, request.before_ms) {
+            (0, _) => JobId(u64::MAX),
+            (id, Some(submitted_at_ms @ 1..)) if has_other_groups && group_of_job(id) != group.id() => {
+                position::seek(group, Position { submitted_at_ms, id }).await?
+            }
+            (id, _) => JobId(id),
+        };
+        let search = Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(wall_ms) };
+        let mut reply = if request.summary {
+            count(&search, before, as_of).await?
+        } else {
+            let step = |before, rows| search.step(before, rows);
+            page(step, before, limit, Instant::now() + SLICE, legacy::takes_empty_page(request)).await?
+        };
+        reply.next_before_ms = Some(0);
+        if has_other_groups && reply.next_before > 0 && !request.summary {
+            match position::time_before(group, JobId(reply.next_before)).await? {
+                Some(time_ms) => reply.next_before_ms = Some(time_ms),
+                None => reply.next_before = 0,
+            }
         }
-        (id, _) => JobId(id),
-    };
-    let search = Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(wall_ms) };
-    let mut reply = if request.summary {
-        count(&search, before, as_of).await?
-    } else {
-        let step = |before, rows| search.step(before, rows);
-        page(step, before, limit, Instant::now() + SLICE, legacy::takes_empty_page(request)).await?
-    };
-    reply.next_before_ms = Some(0);
-    if has_other_groups && reply.next_before > 0 && !request.summary {
-        match position::time_before(group, JobId(reply.next_before)).await? {
-            Some(time_ms) => reply.next_before_ms = Some(time_ms),
-            None => reply.next_before = 0,
-        }
-    }
-    reply.more = reply.next_before > 0;
-    let own = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
-    reply.discarded = group.read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX)).await?;
-    Ok(reply)
+        reply.more = reply.next_before > 0;
+        let own = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
+        reply.discarded =
+            group.read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX)).await?;
+        Ok(reply)
+    })
 }
 
 pub(crate) fn limit_of(request: &wire::ListRequest) -> Result<usize, Status> {
