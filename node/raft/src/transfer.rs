@@ -2,7 +2,7 @@
 //!
 //! The leader refuses new proposals, waits until the target has its whole log, and then asks the target to campaign at
 //! once. If the target does not lead within the shortest election timeout, the transfer has failed and the leader
-//! accepts proposals again.
+//! accepts proposals again. A leader behind a slow link skips the wait, see [`Raft::hurry_transfer`].
 //!
 //! Laws:
 //! - there is one transfer at a time, and every transfer ends with an outcome;
@@ -60,6 +60,19 @@ impl Raft {
         }
         node.begin_transfer(target, true);
         Ok(())
+    }
+
+    /// Asks the target of the transfer in flight to campaign now. Over a slow link, the transfer would time out before the target
+    /// has acknowledged the whole log.
+    ///
+    /// Entries that are not committed may be overwritten, as in any election. If the target's log is too short to win, its new term
+    /// still deposes this leader.
+    pub fn hurry_transfer(&mut self) {
+        let Raft { node, role: Role::Leader(_) } = self else { return };
+        let Some(transfer) = node.transfer.as_mut().filter(|transfer| !transfer.campaign_requested) else { return };
+        transfer.campaign_requested = true;
+        let target = transfer.target;
+        node.send_now(target, Body::TimeoutNow);
     }
 
     /// The leader asks this node to take over.

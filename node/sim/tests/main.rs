@@ -11,6 +11,7 @@ mod pitfalls;
 mod scenarios;
 mod scheduler;
 mod sessions;
+mod slow_links;
 mod snapshots;
 mod swarm;
 mod waiting;

@@ -29,6 +29,15 @@ fn seeds_have_lasting_faults_and_callers_that_leave() {
     assert!(outcome.counts.reached["caller-left"] > 0, "{:?}", outcome.counts);
 }
 
+/// The leader of group 2 gets a round trip of 1,950 ms, with an election timeout of at least 1,200 ms.
+#[test]
+fn a_seed_keeps_serving_with_slow_links_at_a_leader() {
+    let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    let outcome = run_seed(6_030_200, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed 6030200 --seconds 12");
+    assert!(outcome.counts.faults.contains_key("lasting-slow-link"), "{:?}", outcome.counts);
+}
+
 #[test]
 fn seeds_make_requests_that_span_groups() {
     let options = SwarmOptions { seconds: 1, nodes: Some(3), groups: 3, only: None, transcript: false };

@@ -1,4 +1,4 @@
-//! Keeps leadership from nodes whose own disk or state fails them. The core acts on it, see [`Raft::may_lead`](raftdeck_raft::Raft::may_lead).
+//! Keeps leadership from nodes whose own disk, state or links fail them. The core acts on it, see [`Raft::may_lead`](raftdeck_raft::Raft::may_lead).
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_types::ordered::Collect as _;
 use tracing::warn;
 
-use super::{context::Context, message::Message};
+use super::{context::Context, distance::Distance, message::Message};
 use crate::group::{Input, Ticket};
 
 /// The pause between two transfers. The next leader may fail too, and the group takes no writes during a transfer.
@@ -17,6 +17,7 @@ const HANGING_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Handover {
+    pub(super) distance: Distance,
     not_before_ms: u64,
     tried: Option<NodeId>,
     /// For how long the task on the state database has run. Ticks leave out the time for which the process was stopped.
@@ -54,6 +55,9 @@ impl Handover {
         let (Some(why), Some(leader)) = (unfitness, cx.raft().leader()) else { return };
         if cx.leads() {
             self.step_aside(cx, why);
+            if self.distance.is_distant() {
+                cx.replica.raft_mut().hurry_transfer();
+            }
         } else if self.told.is_none_or(|(told, at_ms)| told != leader || cx.now_ms - at_ms >= cx.election_ms() / 2) {
             self.told = Some((leader, cx.now_ms));
             cx.send(leader, &Message::Unfit);
@@ -68,6 +72,7 @@ impl Handover {
         let raft = cx.raft();
         let previous = self.tried.unwrap_or(raft.id());
         let able = cx.live_followers().filter(|(node, view)| raft.may_lead(*node) && view.matched >= raft.commit());
+        let able = able.filter(|(node, _)| !self.distance.is_distant() || self.distance.is_near_majority(*node));
         let Some(successor) = able.map(|(node, _)| node).min_by_key(|node| (*node <= previous, *node)) else { return };
         warn!("hands leadership over to {successor}, because {why}");
         self.tried = Some(successor);

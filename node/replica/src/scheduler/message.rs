@@ -20,6 +20,16 @@ pub(super) enum Message {
     },
     /// A follower should not lead. It repeats this for as long as that lasts.
     Unfit,
+    /// The sender measures the round trip by its own clock. If it wants a comparison, the receiver pings the voters too.
+    Ping {
+        sent_ms: u64,
+        wants_comparison: bool,
+    },
+    /// The answer to a ping also says whether the links from its sender to a majority are fast.
+    Pong {
+        sent_ms: u64,
+        is_near_majority: bool,
+    },
 }
 
 impl Message {

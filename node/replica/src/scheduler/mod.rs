@@ -19,7 +19,8 @@
 //! | `space` | what may take the last disk space |
 //! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
 //! | `resync`, `replacement` | whether a replica may be given up, and the order of the steps that replace it |
-//! | `handover` | when a leader with a bad disk lets another node lead |
+//! | `handover` | when a leader with a bad disk or slow links lets another node lead |
+//! | `distance` | whether another voter has much faster links to a majority |
 //! | `budget` | the share of this group in the memory of each node |
 //!
 //! Invariants:
@@ -33,6 +34,7 @@ mod admission;
 mod archive_reads;
 mod budget;
 mod context;
+mod distance;
 mod handover;
 mod message;
 mod receiving;
@@ -345,6 +347,12 @@ impl Scheduler {
                 if !self.resync.is_corrupt() && self.repairs.is_empty() {
                     self.grants.wanted(&mut self.cx, &mut self.sending, peer, asked_ms);
                 }
+            }
+            Message::Ping { sent_ms, wants_comparison } => {
+                self.handover.distance.ping_received(&mut self.cx, peer, sent_ms, wants_comparison);
+            }
+            Message::Pong { sent_ms, is_near_majority } => {
+                self.handover.distance.pong_received(&self.cx, peer, sent_ms, is_near_majority);
             }
             Message::Unfit => self.handover.peer_is_unfit(&self.cx, peer),
             Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),

@@ -83,6 +83,7 @@ impl Scheduler {
 
     /// Acts on what has taken too long, and on what is wrong with the disk.
     fn supervise(&mut self) {
+        self.handover.distance.supervise(&mut self.cx);
         let unfitness = self.unfitness();
         let cx = &mut self.cx;
         self.resync.set_overdue(self.repairs.overdue(cx));
@@ -108,6 +109,8 @@ impl Scheduler {
             Some("its state database hangs")
         } else if !self.cx.disk.has_room_for(0) {
             Some("its disk is almost full")
+        } else if self.handover.distance.is_distant() {
+            Some("its links to a majority are slow")
         } else {
             None
         }

@@ -1,0 +1,148 @@
+//! Finds out whether this node is *distant*: its links to a majority are slow, and those of another voter are fast.
+//!
+//! A leader behind a slow link is still heard, so no election replaces it, but each commit waits for that link. It cannot tell
+//! by itself whether the others are any nearer to each other. So when its commits are slow, it pings the voters and has them
+//! ping each other. A distant node goes on with that after it has handed over, to learn when it may lead again.
+//!
+//! Invariants:
+//! - a group with fast commits and no distant node begins no pings;
+//! - if all links are equally slow, or only disks are, no node is distant.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raftdeck_raft::{Index, NodeId};
+
+use super::{context::Context, message::Message};
+
+/// A leader begins to ping after this many slow commits in a row.
+const SLOW_COMMITS_MIN: u64 = 2;
+
+const PING_EVERY_MS: u64 = 500;
+
+/// How long pings go on after the last reason for them.
+const PING_FOR_MS: u64 = 10_000;
+
+/// The round trip to a peer is the median of this many samples.
+const SAMPLES: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct Distance {
+    /// The entry whose commit this leader is timing, and since when.
+    timed: Option<(Index, u64)>,
+    /// The end of the log at the previous run.
+    last: Index,
+    slow_commits: u64,
+    /// Until when this node pings because it suspects its own links.
+    suspects_until_ms: u64,
+    /// Until when it pings because a peer has asked for a comparison.
+    helps_until_ms: u64,
+    next_ping_ms: u64,
+    peers: BTreeMap<NodeId, Peer>,
+    is_distant: bool,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    samples_ms: VecDeque<u64>,
+    answered_ms: u64,
+    is_near_majority: bool,
+}
+
+impl Distance {
+    pub(super) fn is_distant(&self) -> bool {
+        self.is_distant
+    }
+
+    /// Whether a peer has answered enough pings, and says that its links to a majority are fast.
+    pub(super) fn is_near_majority(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.is_near_majority && peer.round_trip_ms().is_some())
+    }
+
+    pub(super) fn supervise(&mut self, cx: &mut Context) {
+        self.time_commit(cx);
+        if cx.now_ms < self.next_ping_ms {
+            return;
+        }
+        self.next_ping_ms = cx.now_ms + PING_EVERY_MS;
+        self.peers.retain(|_, peer| cx.now_ms - peer.answered_ms <= PING_EVERY_MS + 2 * cx.election_ms());
+
+        // The gap between the two limits keeps leadership from moving back and forth over a link that is close to one of them.
+        let limit_ms = if self.is_distant { fast_ms(cx) } else { slow_ms(cx) };
+        let suspects = cx.now_ms < self.suspects_until_ms;
+        let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
+        self.is_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms);
+        if self.is_distant {
+            self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
+        }
+
+        if suspects || cx.now_ms < self.helps_until_ms {
+            let ping = Message::Ping { sent_ms: cx.now_ms, wants_comparison: suspects };
+            let own = cx.raft().id();
+            for voter in cx.raft().membership().voters.clone().into_iter().filter(|voter| *voter != own) {
+                cx.send(voter, &ping);
+            }
+        }
+    }
+
+    pub(super) fn ping_received(&mut self, cx: &mut Context, peer: NodeId, sent_ms: u64, wants_comparison: bool) {
+        if wants_comparison {
+            self.helps_until_ms = cx.now_ms + PING_FOR_MS;
+        }
+        let is_near_majority = self.reaches_majority(cx, fast_ms(cx));
+        cx.send(peer, &Message::Pong { sent_ms, is_near_majority });
+    }
+
+    pub(super) fn pong_received(&mut self, cx: &Context, peer: NodeId, sent_ms: u64, is_near_majority: bool) {
+        // The ping may be from an earlier run of this process, with another clock.
+        let Some(sample_ms) = cx.now_ms.checked_sub(sent_ms) else { return };
+        let peer = self.peers.entry(peer).or_default();
+        peer.samples_ms.push_front(sample_ms);
+        peer.samples_ms.truncate(SAMPLES);
+        peer.answered_ms = cx.now_ms;
+        peer.is_near_majority = is_near_majority;
+    }
+
+    fn time_commit(&mut self, cx: &Context) {
+        let (last, _) = cx.raft().log().last();
+        let previous_last = std::mem::replace(&mut self.last, last);
+        if !cx.leads() {
+            self.timed = None;
+            self.slow_commits = 0;
+            return;
+        }
+        let commit = cx.raft().commit();
+        if let Some((_, since_ms)) = self.timed.take_if(|(index, _)| *index <= commit) {
+            self.slow_commits = if cx.now_ms - since_ms > slow_ms(cx) { self.slow_commits + 1 } else { 0 };
+            if self.slow_commits >= SLOW_COMMITS_MIN {
+                self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
+            }
+        }
+        // Only a new entry is timed. An older one may commit right after its predecessor, however long both have taken.
+        if last > previous_last.max(commit) {
+            self.timed.get_or_insert((last, cx.now_ms));
+        }
+    }
+
+    fn reaches_majority(&self, cx: &Context, limit_ms: u64) -> bool {
+        let is_near = |voter| self.peers.get(&voter).and_then(Peer::round_trip_ms).is_some_and(|ms| ms <= limit_ms);
+        cx.raft().membership().majority_of(|voter| voter == cx.raft().id() || is_near(voter))
+    }
+}
+
+impl Peer {
+    fn round_trip_ms(&self) -> Option<u64> {
+        let mut sorted = Vec::from_iter(self.samples_ms.iter().copied());
+        sorted.sort_unstable();
+        (sorted.len() == SAMPLES).then(|| sorted[SAMPLES / 2])
+    }
+}
+
+/// The longest round trip that the timing is meant for: a quarter of the shortest election timeout.
+fn fast_ms(cx: &Context) -> u64 {
+    u64::from(cx.settings.raft.election_ticks_min) * cx.settings.tick_ms / 4
+}
+
+/// A round trip or a commit that takes longer than this is slow.
+fn slow_ms(cx: &Context) -> u64 {
+    2 * fast_ms(cx)
+}

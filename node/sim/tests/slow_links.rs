@@ -1,0 +1,96 @@
+//! Links that are slow, but deliver often enough that no election timeout ends.
+
+use raftdeck_jobs::{NewJob, Op, Submit};
+use raftdeck_raft::NodeId;
+use raftdeck_scenario::messages::{Arrival, Traffic};
+use raftdeck_sim::{Cluster, Options};
+
+/// A slow link delivers at this interval, which is below the shortest election timeout.
+const STEP_US: u64 = 250_000;
+
+fn elect(nodes: u64) -> (Cluster, NodeId) {
+    let mut cluster = Cluster::new(Options::calm(nodes, 1)).unwrap();
+    cluster.run_for(1_000_000).unwrap();
+    let leader = cluster.leader().unwrap();
+    (cluster, leader)
+}
+
+fn submit(cluster: &mut Cluster) {
+    if let Some(leader) = cluster.leader() {
+        let job = NewJob { handler: "echo".into(), ..NewJob::default() };
+        cluster.request(leader, Op::Submit(Submit::of(vec![job]))).unwrap();
+    }
+}
+
+/// Submits a job in each step, while all links of the `slow` nodes are slow.
+fn load(cluster: &mut Cluster, slow: &[NodeId], steps: usize) {
+    run(cluster, slow, steps, submit);
+}
+
+fn run(cluster: &mut Cluster, slow: &[NodeId], steps: usize, act: fn(&mut Cluster)) {
+    let ids = cluster.ids();
+    let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
+    let links = Vec::from_iter(pairs.filter(|(from, to)| from != to && (slow.contains(from) || slow.contains(to))));
+    for _ in 0..steps {
+        for &(from, to) in &links {
+            cluster.clog(from, to, Traffic::All);
+        }
+        act(cluster);
+        cluster.run_for(STEP_US).unwrap();
+        for &(from, to) in &links {
+            cluster.unclog(from, to, Arrival::Once);
+        }
+    }
+}
+
+#[test]
+fn a_leader_behind_a_slow_link_hands_over_and_is_unfit_until_the_link_recovers() {
+    for nodes in [3, 5] {
+        let (mut cluster, old) = elect(nodes);
+        // Of five nodes, the one that is next in turn is slow too.
+        let slow = if nodes == 3 { vec![old] } else { vec![old, NodeId(old.0 % nodes + 1)] };
+        load(&mut cluster, &slow, 32);
+        let new = cluster.leader().unwrap();
+        assert!(!slow.contains(&new), "{new} leads {nodes} nodes from behind a slow link");
+
+        for _ in 0..60 {
+            let before = cluster.acknowledged().len();
+            load(&mut cluster, &slow, 1);
+            assert_eq!(cluster.acknowledged().len(), before + 1);
+            assert!(!cluster.replica(new).unwrap().raft().may_lead(old));
+        }
+        load(&mut cluster, &[], 16);
+        assert!(cluster.replica(new).unwrap().raft().may_lead(old));
+    }
+}
+
+#[test]
+fn entries_that_commit_in_one_burst_do_not_hide_a_slow_link() {
+    let (mut cluster, old) = elect(3);
+    for _ in 0..12 {
+        run(&mut cluster, &[old], 1, |cluster| {
+            submit(cluster);
+            cluster.run_for(10_000).unwrap();
+            submit(cluster);
+        });
+        run(&mut cluster, &[old], 2, |_| {});
+    }
+    assert_ne!(cluster.leader().unwrap(), old);
+}
+
+#[test]
+fn a_leader_stays_if_all_links_are_slow() {
+    let (mut cluster, leader) = elect(3);
+    let term = cluster.replica(leader).unwrap().raft().term();
+    let all = cluster.ids();
+    load(&mut cluster, &all, 60);
+    assert_eq!(cluster.replica(leader).unwrap().raft().term(), term);
+}
+
+#[test]
+fn a_leader_stays_if_its_link_is_slow_only_for_a_moment() {
+    let (mut cluster, leader) = elect(3);
+    load(&mut cluster, &[leader], 8);
+    load(&mut cluster, &[], 32);
+    assert_eq!(cluster.leader(), Some(leader));
+}
