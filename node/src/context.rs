@@ -15,7 +15,7 @@ use raftdeck_host::{
     telemetry::{latency::Latencies, observer::Observer, problems::Problems},
 };
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_replica::{group::founding::Standing, scheduler::Budget, status::BusiestQueues};
+use raftdeck_replica::{group::bootstrap::Standing, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
     client::{Credentials, Dial, admin},
     cluster::{ClusterFile, JobSettings},
@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Time for another node to send its status.
-const STATUS_WITHIN: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The parts of a node that its services use, with one group selected.
 #[derive(Clone, Debug)]
@@ -102,7 +102,7 @@ impl NodeContext {
 
     /// Asks another node for its status.
     pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
-        let dial = Dial::within(self.limit(STATUS_WITHIN)).to(node, self.book.is_remote_allowed());
+        let dial = Dial::within(self.limit(STATUS_TIMEOUT)).to(node, self.book.is_remote_allowed());
         let (channel, round_trip) = self.credentials.connect(&self.book.find(node)?.api, dial).await.ok()?;
         let limit = dial.limit(round_trip.unwrap_or_default());
         let status =

@@ -115,7 +115,7 @@ pub struct ReplicaState {
     /// This node hears its leader, or as leader a majority: what it has applied is not far behind.
     pub in_touch: bool,
     /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
-    pub is_refilling: bool,
+    pub is_resyncing: bool,
     /// Its own disk stores no entries.
     pub is_disk_stalled: bool,
     pub is_commit_stalled: bool,

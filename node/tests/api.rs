@@ -13,28 +13,28 @@ use raftdeck_shared::{
     wire::{self, JobState, ObserveEvent, admin_client::AdminClient, fault_spec, observe_event::Event},
 };
 use raftdeck_test_support::{
-    folder::TestFolder,
+    directory::TestDirectory,
     ports::Ports,
     wait::{wait_for, wanted},
 };
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::{Code, Streaming};
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node that is the only member of its cluster.
 struct Node {
     api: SocketAddr,
     stop: watch::Sender<bool>,
     task: JoinHandle<Result<(), NodeError>>,
-    _data: TestFolder,
+    _data: TestDirectory,
     _ports: Ports,
 }
 
 impl Node {
     /// Starts a node and waits until it answers.
     async fn start(concurrency: u32) -> Node {
-        let (data, ports) = (TestFolder::in_memory(), Ports::reserve());
+        let (data, ports) = (TestDirectory::in_memory(), Ports::reserve());
         let node = ports.node(1);
         let cluster = ClusterFile {
             cluster_id: "test".into(),
@@ -47,7 +47,7 @@ impl Node {
         let options = Options { source: Default::default(), cluster, node, data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
         let node = Node { api: ports.api(1), stop, task, _data: data, _ports: ports };
-        wait_for("an answer", WITHIN, async || {
+        wait_for("an answer", TIMEOUT, async || {
             assert!(!node.task.is_finished(), "the node ended");
             Ok(node.admin().status(wire::StatusRequest::default()).await?)
         })
@@ -65,7 +65,7 @@ impl Node {
 
     async fn stop(self) {
         self.stop.send_replace(true);
-        timeout(WITHIN, self.task).await.unwrap().unwrap().unwrap();
+        timeout(TIMEOUT, self.task).await.unwrap().unwrap().unwrap();
     }
 }
 
@@ -74,7 +74,7 @@ fn job(handler: &str, payload: &str) -> wire::NewJob {
 }
 
 async fn next(events: &mut Streaming<ObserveEvent>) -> Event {
-    timeout(WITHIN, events.message()).await.unwrap().unwrap().unwrap().event.unwrap()
+    timeout(TIMEOUT, events.message()).await.unwrap().unwrap().unwrap().event.unwrap()
 }
 
 async fn next_observations(events: &mut Streaming<ObserveEvent>) -> Vec<wire::Observation> {
@@ -91,12 +91,12 @@ async fn next_observations(events: &mut Streaming<ObserveEvent>) -> Vec<wire::Ob
 async fn a_job_is_submitted_claimed_failed_and_completed() {
     let node = Node::start(0).await;
     let client = node.client();
-    let submitted = client.submit(job("echo", "x"), WITHIN).await.unwrap();
+    let submitted = client.submit(job("echo", "x"), TIMEOUT).await.unwrap();
     let keyed = wire::NewJob { idempotency_key: "k".into(), delay_ms: 60_000, ..job("echo", "y") };
-    let first = client.submit(keyed.clone(), WITHIN).await.unwrap();
-    let again = client.submit(keyed.clone(), WITHIN).await.unwrap();
+    let first = client.submit(keyed.clone(), TIMEOUT).await.unwrap();
+    let again = client.submit(keyed.clone(), TIMEOUT).await.unwrap();
     assert_eq!((again.id, again.index, again.duplicate), (first.id, first.index, true));
-    let other = client.submit(wire::NewJob { payload: "z".into(), ..keyed }, WITHIN).await.unwrap_err();
+    let other = client.submit(wire::NewJob { payload: "z".into(), ..keyed }, TIMEOUT).await.unwrap_err();
     assert!(matches!(other, ClientError::Refused { code: Code::AlreadyExists, .. }), "{other}");
 
     let claim = wire::ClaimRequest {
@@ -111,7 +111,7 @@ async fn a_job_is_submitted_claimed_failed_and_completed() {
     let (id, token) = (JobId(claimed[0].id), LeaseToken(claimed[0].token));
     assert!(client.claim(claim).await.unwrap().jobs.is_empty(), "it is leased");
 
-    let stale = client.ack(id, LeaseToken(token.0 + 1), "r".into(), WITHIN).await.unwrap();
+    let stale = client.ack(id, LeaseToken(token.0 + 1), "r".into(), TIMEOUT).await.unwrap();
     assert!(stale.refused.starts_with("stale lease: job 1 is leased under token"), "{}", stale.refused);
     let failure = wire::Failure {
         lease: Some(wire::LeaseRef { job: id.0, token: token.0 }),
@@ -119,7 +119,7 @@ async fn a_job_is_submitted_claimed_failed_and_completed() {
         retry_after_ms: Some(0),
         non_retryable: false,
     };
-    assert_eq!(client.fail(failure, WITHIN).await.unwrap().state(), JobState::Retryable);
+    assert_eq!(client.fail(failure, TIMEOUT).await.unwrap().state(), JobState::Retryable);
     // This claim waits until the job is due for its second attempt.
     let claim = wire::ClaimRequest {
         worker: "w".into(),
@@ -135,25 +135,25 @@ async fn a_job_is_submitted_claimed_failed_and_completed() {
     assert!(second > token);
     let leases = vec![wire::LeaseRef { job: id.0, token: token.0 }, wire::LeaseRef { job: id.0, token: second.0 }];
     let heartbeat = wire::HeartbeatLeasesRequest { leases, lease_ms: 60_000, session: None };
-    let renewed = client.heartbeat(heartbeat, WITHIN).await.unwrap();
+    let renewed = client.heartbeat(heartbeat, TIMEOUT).await.unwrap();
     assert!(matches!(renewed.renewals[0].outcome, Some(wire::lease_renewal::Outcome::Refused(_))));
     assert!(matches!(renewed.renewals[1].outcome, Some(wire::lease_renewal::Outcome::DeadlineMs(_))));
 
-    assert_eq!(client.ack(id, second, "done".into(), WITHIN).await.unwrap().state(), JobState::Completed);
-    let repeated = client.ack(id, second, "done".into(), WITHIN).await.unwrap();
+    assert_eq!(client.ack(id, second, "done".into(), TIMEOUT).await.unwrap().state(), JobState::Completed);
+    let repeated = client.ack(id, second, "done".into(), TIMEOUT).await.unwrap();
     assert_eq!((repeated.state(), repeated.repeated_call), (JobState::Completed, true));
-    let late = client.ack(id, token, "late".into(), WITHIN).await.unwrap();
+    let late = client.ack(id, token, "late".into(), TIMEOUT).await.unwrap();
     assert!(!late.refused.is_empty());
 
-    let read = client.get(id, submitted.index, WITHIN).await.unwrap();
+    let read = client.get(id, submitted.index, TIMEOUT).await.unwrap();
     let read_job = read.job.unwrap();
     assert_eq!((read_job.result.as_ref(), read_job.completed_token), (&b"done"[..], Some(second.0)));
     assert!(read.applied >= submitted.index);
-    assert_eq!(client.cancel(JobId(first.id), WITHIN).await.unwrap().state(), JobState::Cancelled);
-    let list = client.list(wire::ListRequest { limit: 1, ..Default::default() }, WITHIN).await.unwrap();
+    assert_eq!(client.cancel(JobId(first.id), TIMEOUT).await.unwrap().state(), JobState::Cancelled);
+    let list = client.list(wire::ListRequest { limit: 1, ..Default::default() }, TIMEOUT).await.unwrap();
     assert_eq!((list.jobs[0].id, list.jobs.len(), list.more), (first.id, 1, true));
     let states = vec![JobState::Completed.into()];
-    let list = client.list(wire::ListRequest { states, ..Default::default() }, WITHIN).await.unwrap();
+    let list = client.list(wire::ListRequest { states, ..Default::default() }, TIMEOUT).await.unwrap();
     assert_eq!(list.jobs.iter().map(|j| j.id).collect::<Vec<_>>(), [id.0]);
     node.stop().await;
 }
@@ -167,18 +167,18 @@ async fn errors_name_the_limit_and_the_value() {
         other => panic!("{other}"),
     };
     let large = wire::NewJob { payload: vec![0; (1 << 20) + 1].into(), ..job("echo", "") };
-    let message = refused(client.submit(large, WITHIN).await.unwrap_err());
+    let message = refused(client.submit(large, TIMEOUT).await.unwrap_err());
     assert_eq!(message, "payload is 1048577 bytes, the limit is 1048576");
-    let message = refused(client.submit(job("nope", ""), WITHIN).await.unwrap_err());
+    let message = refused(client.submit(job("nope", ""), TIMEOUT).await.unwrap_err());
     assert_eq!(message, "there is no handler \"nope\"; the cluster file and the workers have echo, fail, sleep");
-    let message = refused(client.submit_bulk(vec![job("echo", ""); 1001], WITHIN).await.unwrap_err());
+    let message = refused(client.submit_bulk(vec![job("echo", ""); 1001], TIMEOUT).await.unwrap_err());
     assert_eq!(message, "bulk is 1001 jobs, the limit is 1000");
     let message =
-        refused(client.list(wire::ListRequest { limit: 1001, ..Default::default() }, WITHIN).await.unwrap_err());
+        refused(client.list(wire::ListRequest { limit: 1001, ..Default::default() }, TIMEOUT).await.unwrap_err());
     assert_eq!(message, "1001 jobs were asked for, the limit is 1000");
     for number in [99, 0, -1] {
         let unknown = wire::ListRequest { states: vec![JobState::Completed.into(), number], ..Default::default() };
-        let message = refused(client.list(unknown, WITHIN).await.unwrap_err());
+        let message = refused(client.list(unknown, TIMEOUT).await.unwrap_err());
         assert_eq!(message, format!("job state is {number}, the limits are 1 to 9"));
     }
     let spec = Some(wire::FaultSpec { fault: Some(fault_spec::Fault::Kill(wire::KillFault {})) });
@@ -192,12 +192,12 @@ async fn errors_name_the_limit_and_the_value() {
 async fn jobs_of_the_benchmark_need_no_handler_in_the_cluster_file() {
     let node = Node::start(1).await;
     let client = node.client();
-    let submitted = client.submit(job("bench", "x"), WITHIN).await.unwrap();
+    let submitted = client.submit(job("bench", "x"), TIMEOUT).await.unwrap();
     // The executor of the node leaves them to the workers of the benchmark.
-    client.submit(job("echo", ""), WITHIN).await.unwrap();
+    client.submit(job("echo", ""), TIMEOUT).await.unwrap();
     let completed = wire::ListRequest { states: vec![JobState::Completed.into()], ..Default::default() };
-    wait_for("a completed job", WITHIN, async || {
-        wanted(client.list(completed.clone(), WITHIN).await.unwrap().jobs, |jobs| !jobs.is_empty())
+    wait_for("a completed job", TIMEOUT, async || {
+        wanted(client.list(completed.clone(), TIMEOUT).await.unwrap().jobs, |jobs| !jobs.is_empty())
     })
     .await;
     let claim = wire::ClaimRequest {
@@ -215,7 +215,7 @@ async fn jobs_of_the_benchmark_need_no_handler_in_the_cluster_file() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_observer_gets_the_fields_and_the_filter_of_the_first_release_unless_it_declines_them() {
     let node = Node::start(4).await;
-    node.client().submit(job("echo", "seen"), WITHIN).await.unwrap();
+    node.client().submit(job("echo", "seen"), TIMEOUT).await.unwrap();
     let kind = wire::ObservationKind::Job.into();
     for typed_only in [false, true] {
         let request = wire::ObserveRequest { from_seq: Some(0), kinds: vec![kind], typed_only, ..Default::default() };
@@ -236,13 +236,13 @@ async fn an_observer_gets_the_fields_and_the_filter_of_the_first_release_unless_
 async fn observations_have_no_gap_and_can_be_resumed() {
     let node = Node::start(4).await;
     let client = node.client();
-    client.submit(job("echo", "before"), WITHIN).await.unwrap();
+    client.submit(job("echo", "before"), TIMEOUT).await.unwrap();
     let mut admin = node.admin();
     let mut events = admin.observe(wire::ObserveRequest::default()).await.unwrap().into_inner();
     let Event::Snapshot(snapshot) = next(&mut events).await else { panic!("no snapshot first") };
     assert_eq!((snapshot.role(), snapshot.leader), (wire::Role::Leader, 1));
     for n in 0..20 {
-        client.submit(job("echo", &n.to_string()), WITHIN).await.unwrap();
+        client.submit(job("echo", &n.to_string()), TIMEOUT).await.unwrap();
     }
     let mut seen = Vec::new();
     while seen.len() < 40 {
@@ -272,7 +272,7 @@ async fn observations_have_no_gap_and_can_be_resumed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn past_observations_are_sent_at_once_on_an_idle_node() {
     let node = Node::start(0).await;
-    node.client().submit(job("echo", "x"), WITHIN).await.unwrap();
+    node.client().submit(job("echo", "x"), TIMEOUT).await.unwrap();
     let mut admin = node.admin();
     let newest = admin.status(wire::StatusRequest::default()).await.unwrap().into_inner();
     let observe = |from_seq| {
@@ -301,7 +301,7 @@ async fn past_observations_are_sent_at_once_on_an_idle_node() {
     }
     // A number beyond the newest observation means: only new ones.
     let mut events = observe(u64::MAX).await;
-    node.client().submit(job("echo", "y"), WITHIN).await.unwrap();
+    node.client().submit(job("echo", "y"), TIMEOUT).await.unwrap();
     assert!(next_observations(&mut events).await[0].seq > newest.observation_seq);
     // A status covers all observations before it. On an idle node a keepalive follows.
     let (mut seen, mut is_alive) = (0, false);
@@ -329,18 +329,18 @@ async fn the_number_of_observers_is_limited() {
     };
     assert_eq!((observers.len(), refusal.code()), (256, Code::ResourceExhausted));
     assert_eq!(refusal.message(), "this node has 256 observers, the limit");
-    node.client().submit(job("echo", "x"), WITHIN).await.expect("others are served");
+    node.client().submit(job("echo", "x"), TIMEOUT).await.expect("others are served");
     let other = node.admin().observe(wire::ObserveRequest::default()).await;
     let _other = other.expect("another connection gets a place of the first");
     let mut newest = observers.pop().unwrap().into_inner();
     let ended = loop {
-        if let Err(status) = tokio::time::timeout(WITHIN, newest.message()).await.expect("an event") {
+        if let Err(status) = tokio::time::timeout(TIMEOUT, newest.message()).await.expect("an event") {
             break status;
         }
     };
     assert_eq!(ended.code(), Code::ResourceExhausted);
     drop(observers);
-    wait_for("a free place", WITHIN, async || Ok(admin.observe(wire::ObserveRequest::default()).await?)).await;
+    wait_for("a free place", TIMEOUT, async || Ok(admin.observe(wire::ObserveRequest::default()).await?)).await;
     node.stop().await;
 }
 
@@ -351,9 +351,9 @@ async fn a_range_of_the_log_comes_in_replies_of_bounded_size() {
     let mut admin = node.admin().max_decoding_message_size(API_MESSAGE_BYTES_MAX);
     // A bulk is one entry. This one exceeds the limit of a reply, so it comes alone.
     let large = wire::NewJob { payload: vec![7; 1 << 20].into(), ..job("echo", "") };
-    let bulk = client.submit_bulk(vec![large.clone(); 4], WITHIN).await.unwrap()[0].index;
+    let bulk = client.submit_bulk(vec![large.clone(); 4], TIMEOUT).await.unwrap()[0].index;
     for _ in 0..3 {
-        client.submit(large.clone(), WITHIN).await.unwrap();
+        client.submit(large.clone(), TIMEOUT).await.unwrap();
     }
     let mut rows = Vec::new();
     let (mut from, mut sizes) = (bulk, Vec::new());
@@ -388,7 +388,7 @@ async fn health_and_reflection_are_served() {
     let node = Node::start(0).await;
     let open = channel(&node.api.to_string()).unwrap();
     let mut health = HealthClient::new(open.clone());
-    wait_for("the node to serve", WITHIN, async || {
+    wait_for("the node to serve", TIMEOUT, async || {
         let reply = health.check(HealthCheckRequest { service: "raftdeck.v1.Jobs".into() }).await?;
         wanted(reply.into_inner().status(), |status| *status == ServingStatus::Serving)
     })
@@ -419,7 +419,7 @@ async fn an_operator_retries_jobs_and_pauses_queues() {
         retry_delay_ms: Some(5_000),
         ..job("echo", "x")
     };
-    let later = client.submit(in_mail(3_600_000), WITHIN).await.unwrap();
+    let later = client.submit(in_mail(3_600_000), TIMEOUT).await.unwrap();
     let claim = |wait_ms| wire::ClaimRequest {
         worker: "w".into(),
         handlers: vec!["echo".into()],
@@ -429,13 +429,13 @@ async fn an_operator_retries_jobs_and_pauses_queues() {
         ..Default::default()
     };
 
-    let paused = client.pause_queue("mail", WITHIN).await.unwrap();
+    let paused = client.pause_queue("mail", TIMEOUT).await.unwrap();
     assert!(paused.changed && paused.index > later.index);
-    assert!(!client.pause_queue("mail", WITHIN).await.unwrap().changed);
-    assert!(client.pause_queue("empty", WITHIN).await.unwrap().changed, "a queue that never had a job");
-    let retried = client.retry(JobId(later.id), WITHIN).await.unwrap();
+    assert!(!client.pause_queue("mail", TIMEOUT).await.unwrap().changed);
+    assert!(client.pause_queue("empty", TIMEOUT).await.unwrap().changed, "a queue that never had a job");
+    let retried = client.retry(JobId(later.id), TIMEOUT).await.unwrap();
     assert_eq!((retried.state(), retried.changed, retried.refused.as_str()), (JobState::Available, true, ""));
-    let again = client.retry(JobId(later.id), WITHIN).await.unwrap();
+    let again = client.retry(JobId(later.id), TIMEOUT).await.unwrap();
     assert_eq!((again.state(), again.changed, again.refused.as_str()), (JobState::Available, false, ""));
     assert_eq!(client.claim(claim(0)).await.unwrap().jobs, [], "its queue is paused");
     let status = node.admin().status(wire::StatusRequest::default()).await.unwrap().into_inner();
@@ -444,26 +444,26 @@ async fn an_operator_retries_jobs_and_pauses_queues() {
 
     // The resume wakes up the claim that waits.
     let (claimed, resumed) = tokio::join!(client.claim(claim(10_000)), async {
-        client.submit(wire::NewJob { delay_ms: 3_600_000, ..job("echo", "") }, WITHIN).await.unwrap();
-        client.resume_queue("mail", WITHIN).await.unwrap()
+        client.submit(wire::NewJob { delay_ms: 3_600_000, ..job("echo", "") }, TIMEOUT).await.unwrap();
+        client.resume_queue("mail", TIMEOUT).await.unwrap()
     });
     assert!(resumed.changed);
     let claimed = claimed.unwrap().jobs;
     assert_eq!(claimed.iter().map(|job| job.id).collect::<Vec<_>>(), [later.id]);
-    let running = client.retry(JobId(later.id), WITHIN).await.unwrap();
+    let running = client.retry(JobId(later.id), TIMEOUT).await.unwrap();
     let refusal = format!("job {} is already running (token {})", later.id, claimed[0].token);
     assert_eq!((running.state(), running.refused), (JobState::Running, refusal));
-    let read = client.get(JobId(later.id), 0, WITHIN).await.unwrap().job.unwrap();
+    let read = client.get(JobId(later.id), 0, TIMEOUT).await.unwrap().job.unwrap();
     assert_eq!((read.timeout_ms, read.retry_delay_ms), (Some(60_000), Some(5_000)), "all settings of the job");
     assert!(read.history.iter().any(|event| event.what == "retried"));
 
-    client.ack(JobId(later.id), LeaseToken(claimed[0].token), "".into(), WITHIN).await.unwrap();
-    let finished = client.retry(JobId(later.id), WITHIN).await.unwrap();
+    client.ack(JobId(later.id), LeaseToken(claimed[0].token), "".into(), TIMEOUT).await.unwrap();
+    let finished = client.retry(JobId(later.id), TIMEOUT).await.unwrap();
     assert_eq!(finished.refused, format!("job {} is completed", later.id));
     assert_eq!(finished.state(), JobState::Completed);
-    let unknown = client.retry(JobId(99), WITHIN).await.unwrap_err();
+    let unknown = client.retry(JobId(99), TIMEOUT).await.unwrap_err();
     assert!(matches!(&unknown, ClientError::Refused { code: Code::NotFound, .. }), "{unknown}");
-    let wrong = client.pause_queue("a b", WITHIN).await.unwrap_err();
+    let wrong = client.pause_queue("a b", TIMEOUT).await.unwrap_err();
     assert_eq!(wrong.to_string(), "queue name is \"a b\", only a-z A-Z 0-9 . _ - : are allowed");
     node.stop().await;
 }
@@ -473,7 +473,7 @@ async fn an_operator_retries_jobs_and_pauses_queues() {
 async fn a_status_lists_the_busiest_queues_and_pages_list_all() {
     let node = Node::start(0).await;
     let order = |order: usize| wire::NewJob { queue: format!("order-{order:03}"), ..job("echo", "") };
-    node.client().submit_bulk((0..500).chain([321, 321]).map(order).collect(), WITHIN).await.unwrap();
+    node.client().submit_bulk((0..500).chain([321, 321]).map(order).collect(), TIMEOUT).await.unwrap();
     let status = node.admin().status(wire::StatusRequest::default()).await.unwrap().into_inner();
     assert_eq!((status.queues.len(), status.other_queue_count), (200, 300));
     assert_eq!(status.other_queues.unwrap().available, 300);
@@ -495,15 +495,15 @@ async fn a_status_lists_the_busiest_queues_and_pages_list_all() {
 async fn a_job_behind_thousands_of_others_is_listed() {
     let node = Node::start(0).await;
     let client = node.client();
-    let first = client.submit(wire::NewJob { delay_ms: 3_600_000, ..job("echo", "") }, WITHIN).await.unwrap();
+    let first = client.submit(wire::NewJob { delay_ms: 3_600_000, ..job("echo", "") }, TIMEOUT).await.unwrap();
     for _ in 0..6 {
-        client.submit_bulk(vec![job("echo", ""); 1000], WITHIN).await.unwrap();
+        client.submit_bulk(vec![job("echo", ""); 1000], TIMEOUT).await.unwrap();
     }
     let states = vec![JobState::Scheduled.into()];
-    let list = client.list(wire::ListRequest { states, ..Default::default() }, WITHIN).await.unwrap();
+    let list = client.list(wire::ListRequest { states, ..Default::default() }, TIMEOUT).await.unwrap();
     assert_eq!(list.jobs.iter().map(|job| job.id).collect::<Vec<_>>(), [first.id]);
     let (limit, before_id) = (1000, 5500);
-    let list = client.list(wire::ListRequest { limit, before_id, ..Default::default() }, WITHIN).await.unwrap();
+    let list = client.list(wire::ListRequest { limit, before_id, ..Default::default() }, TIMEOUT).await.unwrap();
     assert_eq!((list.jobs.len(), list.jobs[0].id, list.jobs[999].id, list.more), (1000, 5499, 4500, true));
     node.stop().await;
 }

@@ -15,7 +15,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, wait_for},
+    wait::{TIMEOUT, wait_for},
 };
 use tempfile::TempDir;
 use tonic::Code;
@@ -58,15 +58,15 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     std::os::unix::fs::symlink(disk.path().join("n1"), cluster.data(0)).unwrap();
     let reserve = cluster.data(0).join("reserve");
     let client = cluster.client(None);
-    let submit = async |within| {
+    let submit = async |timeout| {
         let payload = raftdeck_test_support::noise(400_000).into();
-        client.submit(NewJob { handler: "later".into(), payload, ..Default::default() }, within).await
+        client.submit(NewJob { handler: "later".into(), payload, ..Default::default() }, timeout).await
     };
 
     cluster.spawn(0);
-    wait_for("the reserve", WITHIN, async || Ok(fs::metadata(&reserve)?)).await;
+    wait_for("the reserve", TIMEOUT, async || Ok(fs::metadata(&reserve)?)).await;
     for _ in 0..50 {
-        submit(WITHIN).await.unwrap();
+        submit(TIMEOUT).await.unwrap();
         let claim = ClaimRequest {
             worker: "w".into(),
             handlers: vec!["later".into()],
@@ -75,7 +75,7 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
             ..Default::default()
         };
         let job = client.claim(claim).await.unwrap().jobs.remove(0);
-        client.ack(JobId(job.id), LeaseToken(job.token), Default::default(), WITHIN).await.unwrap();
+        client.ack(JobId(job.id), LeaseToken(job.token), Default::default(), TIMEOUT).await.unwrap();
     }
     cluster.kill(0);
 
@@ -83,7 +83,7 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     let filler = disk.path().join("filler");
     io::copy(&mut io::repeat(7).take(1 << 30), &mut File::create(&filler).unwrap()).unwrap_err();
     cluster.spawn(0);
-    let refusal = wait_for("a refusal", WITHIN, async || match submit(Duration::from_millis(500)).await {
+    let refusal = wait_for("a refusal", TIMEOUT, async || match submit(Duration::from_millis(500)).await {
         Err(ClientError::Refused { code, message }) => Ok((code, message)),
         Err(other) => Err(other.into()),
         Ok(job) => panic!("{job:?} was accepted"),
@@ -93,8 +93,8 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     assert!(message.starts_with("no disk space for more jobs: n1 (") && message.ends_with("the limit is 45 MB)"));
     assert!(!reserve.exists());
 
-    client.call(PurgeRequest::default(), WITHIN).await.unwrap();
-    submit(WITHIN).await.expect("the space of the purged jobs is free");
+    client.call(PurgeRequest::default(), TIMEOUT).await.unwrap();
+    submit(TIMEOUT).await.expect("the space of the purged jobs is free");
     fs::remove_file(filler).unwrap();
-    wait_for("the reserve", WITHIN, async || Ok(fs::metadata(&reserve)?)).await;
+    wait_for("the reserve", TIMEOUT, async || Ok(fs::metadata(&reserve)?)).await;
 }

@@ -6,5 +6,5 @@ mod full_disk;
 mod members;
 mod names;
 mod process;
-mod refill;
+mod resync;
 mod storage;

@@ -10,20 +10,20 @@ use raftdeck_shared::{
     wire::{self, MemberRole, admin_client::AdminClient, fault_spec, jobs_client::JobsClient},
 };
 use raftdeck_test_support::{
-    folder::TestFolder,
+    directory::TestDirectory,
     ports::Ports,
     wait::{self, Seen, wait_for, wanted},
 };
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::{Code, Status};
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Node {
     entry: NodeEntry,
     stop: watch::Sender<bool>,
     task: JoinHandle<Result<(), NodeError>>,
-    _data: TestFolder,
+    _data: TestDirectory,
 }
 
 /// The first node of a cluster, and one that joins it.
@@ -43,13 +43,13 @@ impl Node {
             nodes: file.to_vec(),
             ..ClusterFile::default()
         };
-        let data = TestFolder::in_memory();
+        let data = TestDirectory::in_memory();
         let (stop, stops) = watch::channel(false);
         let options =
             Options { source: Default::default(), cluster, node: entry.clone(), data: data.path().to_owned() };
         let task = tokio::spawn(node::run(options, stops));
         let node = Node { entry: entry.clone(), stop, task, _data: data };
-        wait_for("an answer", wait::WITHIN, async || {
+        wait_for("an answer", wait::TIMEOUT, async || {
             assert!(!node.task.is_finished(), "the node ended");
             Ok(node.admin().status(wire::StatusRequest::default()).await?)
         })
@@ -100,7 +100,7 @@ impl Node {
         &self,
         ask: impl AsyncFn(AdminClient<Channel>) -> Result<tonic::Response<T>, Status>,
     ) -> Result<T, Status> {
-        wait_for("an answer", wait::WITHIN, async || match ask(self.admin()).await {
+        wait_for("an answer", wait::TIMEOUT, async || match ask(self.admin()).await {
             Err(status) if status.code() == Code::FailedPrecondition => Err(status.into()),
             answer => Ok(answer.map(tonic::Response::into_inner)),
         })
@@ -109,7 +109,7 @@ impl Node {
 
     /// Waits until a node is a voter and no change is pending.
     async fn wait_for_voter(&self, node: u64) {
-        wait_for("a voter", wait::WITHIN, async || {
+        wait_for("a voter", wait::TIMEOUT, async || {
             wanted(self.members().await?, |reply| {
                 reply.settled && reply.members.iter().any(|m| m.node == node && m.role() == MemberRole::Voter)
             })
@@ -139,7 +139,7 @@ async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
     let n2 = Node::start(&two, std::slice::from_ref(&two)).await;
     let old_client = n1.client();
-    let job = old_client.submit(echo(), WITHIN).await.unwrap();
+    let job = old_client.submit(echo(), TIMEOUT).await.unwrap();
     assert_eq!(n2.members().await.unwrap_err().message(), "n2 knows no leader");
 
     n1.add(&two, false).await.unwrap();
@@ -166,14 +166,14 @@ async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
     let refusal = n1.members().await.unwrap_err();
     assert_eq!(header(&refusal, LEADER_HEADER), n2.api());
     n2.remove(1).await.unwrap();
-    wait_for("the removal of the first node", wait::WITHIN, async || {
+    wait_for("the removal of the first node", wait::TIMEOUT, async || {
         wanted(n2.members().await?, |reply| reply.settled && reply.members.iter().map(|m| m.node).eq([2]))
     })
     .await;
     // The client followed the leader and no longer needs the first node.
-    assert_eq!(old_client.get(JobId(job.id), 0, WITHIN).await.unwrap().job.unwrap().id, job.id);
+    assert_eq!(old_client.get(JobId(job.id), 0, TIMEOUT).await.unwrap().job.unwrap().id, job.id);
     n1.task.abort();
-    let next = old_client.submit(echo(), WITHIN).await.unwrap();
+    let next = old_client.submit(echo(), TIMEOUT).await.unwrap();
     assert!(next.id > job.id);
 }
 
@@ -183,12 +183,12 @@ async fn a_learner_has_no_vote_and_does_not_lead() {
     let (one, two) = first_and_new(&ports);
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
     let n2 = Node::start(&two, &[one.clone(), two.clone()]).await;
-    let job = n1.client().submit(echo(), WITHIN).await.unwrap();
+    let job = n1.client().submit(echo(), TIMEOUT).await.unwrap();
     // The members come from the log, not from the file.
     let status = n2.admin().status(wire::StatusRequest::default()).await.unwrap().into_inner();
     assert_eq!((status.voters.len(), status.known.len()), (0, 2));
     n1.add(&two, true).await.unwrap();
-    wait_for("the learner to catch up", wait::WITHIN, async || {
+    wait_for("the learner to catch up", wait::TIMEOUT, async || {
         let status = n2.admin().status(wire::StatusRequest::default()).await?.into_inner();
         wanted(status, |status| status.applied >= job.index)
     })
@@ -204,7 +204,7 @@ async fn invalid_changes_are_refused_in_one_line() {
     let ports = Ports::reserve();
     let (one, two) = first_and_new(&ports);
     let n1 = Node::start(&one, std::slice::from_ref(&one)).await;
-    wait_for("a leader", wait::WITHIN, async || Ok(n1.members().await?)).await;
+    wait_for("a leader", wait::TIMEOUT, async || Ok(n1.members().await?)).await;
     let (api, peer) = (two.api.to_string(), two.peer.to_string());
     let good = wire::AddMemberRequest {
         node: 2,
@@ -245,8 +245,8 @@ async fn a_read_waits_for_a_majority() {
     let (one, two) = (ports.node(1), ports.node(2));
     let file = [one.clone(), two.clone()];
     let (n1, n2) = tokio::join!(Node::start(&one, &file), Node::start(&two, &file));
-    let job = n1.client().submit(echo(), WITHIN).await.unwrap();
-    let (leader, peer) = wait_for("a leader", wait::WITHIN, async || match (n1.members().await, n2.members().await) {
+    let job = n1.client().submit(echo(), TIMEOUT).await.unwrap();
+    let (leader, peer) = wait_for("a leader", wait::TIMEOUT, async || match (n1.members().await, n2.members().await) {
         (Ok(_), _) => Ok((&n1, 2)),
         (_, Ok(_)) => Ok((&n2, 1)),
         refusals => Err(refusals.into()),
@@ -292,10 +292,10 @@ async fn a_stopping_leader_hands_over_and_answers_every_call() {
         let asked = futures_util::future::join_all(nodes.iter().map(Node::members)).await;
         asked.iter().position(Result::is_ok).ok_or_else(|| Seen::from(asked))
     };
-    let leader = wait_for("a leader", wait::WITHIN, answers).await;
+    let leader = wait_for("a leader", wait::TIMEOUT, answers).await;
     let leader = nodes.remove(leader);
     let callers: Vec<_> = (0..8).map(|_| tokio::spawn(submit_until_refused(leader.api()))).collect();
-    nodes[0].client().submit(echo(), WITHIN).await.unwrap();
+    nodes[0].client().submit(echo(), TIMEOUT).await.unwrap();
     leader.stop.send_replace(true);
     let mut accepted = 1;
     for caller in callers {
@@ -306,6 +306,6 @@ async fn a_stopping_leader_hands_over_and_answers_every_call() {
     }
     leader.task.await.unwrap().unwrap();
     let jobs =
-        wait_for("a new leader", wait::WITHIN, async || Ok(nodes[0].client().submit(echo(), WITHIN).await?)).await;
+        wait_for("a new leader", wait::TIMEOUT, async || Ok(nodes[0].client().submit(echo(), TIMEOUT).await?)).await;
     assert_eq!(jobs.id, accepted + 1, "every accepted job, and no other");
 }

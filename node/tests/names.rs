@@ -14,7 +14,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, wait_for, wanted},
+    wait::{TIMEOUT, wait_for, wanted},
 };
 
 /// Two nodes, `one` and `two`, on any of this machine's loopback addresses.
@@ -48,7 +48,7 @@ fn start(cluster: &mut Cluster, place: usize) {
 /// Waits until a node answers at this IP address, and leads or follows a leader.
 async fn wait_for_node(cluster: &Cluster, place: usize, ip: &str) {
     let address = format!("{ip}:{}", cluster.file.nodes[place].api.port());
-    wait_for(&address, WITHIN, async || {
+    wait_for(&address, TIMEOUT, async || {
         let status = AdminClient::new(channel(&address).unwrap()).status(StatusRequest::default()).await?.into_inner();
         wanted(status, |status| matches!(status.role(), Role::Leader | Role::Follower) && status.leader != 0)
     })

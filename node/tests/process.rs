@@ -9,11 +9,11 @@ use std::{
 
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, wait_for, wanted},
+    wait::{TIMEOUT, wait_for, wanted},
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_raftdeck-node");
+const BINARY: &str = env!("CARGO_BIN_EXE_raftdeck-node");
 
 /// A folder with the cluster file of one node.
 fn home() -> Cluster {
@@ -24,7 +24,7 @@ fn home() -> Cluster {
 }
 
 fn call(arguments: &[&str], file: &Path) -> (i32, String, String) {
-    let Output { status, stdout, stderr } = Command::new(PROGRAM).args(arguments).arg(file).output().unwrap();
+    let Output { status, stdout, stderr } = Command::new(BINARY).args(arguments).arg(file).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (status.code().unwrap(), text(stdout), text(stderr))
 }
@@ -82,9 +82,9 @@ async fn a_service_manager_learns_when_the_node_is_ready_and_whether_it_leads() 
     let file = home.path("cluster.toml");
     let path = home.path("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
-    manager.set_read_timeout(Some(WITHIN)).unwrap();
+    manager.set_read_timeout(Some(TIMEOUT)).unwrap();
     let health = || {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(BINARY);
         command.args(["health", "--node", "n1", "--cluster"]).arg(&file);
         command.stderr(Stdio::null()).status().unwrap().code()
     };
@@ -98,7 +98,7 @@ async fn a_service_manager_learns_when_the_node_is_ready_and_whether_it_leads() 
     };
     assert_eq!(heard(), "READY=1");
     while heard() != "STATUS=Leads" {}
-    wait_for("the node to be healthy", WITHIN, async || wanted(health(), |code| *code == Some(0))).await;
+    wait_for("the node to be healthy", TIMEOUT, async || wanted(health(), |code| *code == Some(0))).await;
     stop(home.take_child(0));
     while !heard().starts_with("STOPPING=1\nEXTEND_TIMEOUT_USEC=") {}
 }

@@ -163,7 +163,8 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
 /// Returns the paths of the files in `proto/`, sorted.
 fn sources() -> Vec<PathBuf> {
     let root = PathBuf::from(PROTO);
-    let files = [root.clone(), root.join("etcd")].into_iter().flat_map(|folder| fs::read_dir(folder).expect("proto/"));
+    let files =
+        [root.clone(), root.join("etcd")].into_iter().flat_map(|directory| fs::read_dir(directory).expect("proto/"));
     let paths = files.map(|entry| entry.expect("an entry").path().strip_prefix(&root).expect("in proto/").to_owned());
     let mut paths: Vec<PathBuf> = paths.filter(|path| path.extension().is_some_and(|e| e == "proto")).collect();
     paths.sort();

@@ -57,20 +57,20 @@ impl Files {
     }
 
     #[must_use]
-    pub fn of_node(folder: &Path, name: &str) -> Files {
-        Files::beside(&folder.join(format!("node.{name}.crt")))
+    pub fn of_node(directory: &Path, name: &str) -> Files {
+        Files::beside(&directory.join(format!("node.{name}.crt")))
     }
 
     /// Also finds the files under the names that Kubernetes and cert-manager give them.
     #[must_use]
-    pub fn of_running_node(folder: &Path, name: &str) -> Files {
-        let (own, common) = (Files::of_node(folder, name), Files::beside(&folder.join("tls.crt")));
+    pub fn of_running_node(directory: &Path, name: &str) -> Files {
+        let (own, common) = (Files::of_node(directory, name), Files::beside(&directory.join("tls.crt")));
         if !own.certificate.exists() && common.certificate.exists() { common } else { own }
     }
 
     #[must_use]
-    pub fn of_client(folder: &Path, name: &str) -> Files {
-        Files::beside(&folder.join(format!("client.{name}.crt")))
+    pub fn of_client(directory: &Path, name: &str) -> Files {
+        Files::beside(&directory.join(format!("client.{name}.crt")))
     }
 }
 
@@ -190,8 +190,8 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, St
 /// Names the file, and what is wrong with it.
 pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
     let mut authorities = RootCertStore::empty();
-    for authority in read_certificates(path)? {
-        authorities.add(authority).map_err(|why| format!("{}: {why}", path.display()))?;
+    for ca in read_certificates(path)? {
+        authorities.add(ca).map_err(|why| format!("{}: {why}", path.display()))?;
     }
     Ok(Arc::new(authorities))
 }
@@ -235,7 +235,7 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
 /// It cannot be read.
 pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
     let (own, between) = chain.split_first().ok_or("there is no certificate")?;
-    let ends = between.iter().filter_map(|authority| expires(authority).ok());
+    let ends = between.iter().filter_map(|ca| expires(ca).ok());
     Ok(ends.filter(|end| *end > SystemTime::now()).fold(expires(own)?, SystemTime::min))
 }
 

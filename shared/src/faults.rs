@@ -207,11 +207,11 @@ mod tests {
     fn every_number_has_a_limit() {
         let stall = |write_ms| Fault::DiskStall(DiskStallFault { write_ms });
         let clock = |offset_ms| Fault::Clock(ClockFault { offset_ms });
-        let most = link(|l| {
+        let maximum = link(|l| {
             (l.delay_ms, l.jitter_ms) = (10_000, 10_000);
             (l.loss_ppm, l.duplicate_ppm, l.reorder_ppm) = (WHOLE_PPM, WHOLE_PPM, WHOLE_PPM);
         });
-        for fault in [most, stall(600_000), clock(600_000), clock(-600_000), Fault::Pause(PauseFault {})] {
+        for fault in [maximum, stall(600_000), clock(600_000), clock(-600_000), Fault::Pause(PauseFault {})] {
             assert_eq!(check(&fault), Ok(()), "{fault:?}");
         }
         for (fault, line) in [

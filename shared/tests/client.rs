@@ -117,8 +117,8 @@ impl Answers for Script {
 const SHORT: Duration = Duration::from_millis(400);
 const LONG: Duration = Duration::from_secs(10);
 
-async fn outcome(client: &Client, within: Duration) -> Result<u64, ClientError> {
-    client.cancel(JobId(1), within).await.map(|reply| reply.index)
+async fn outcome(client: &Client, timeout: Duration) -> Result<u64, ClientError> {
+    client.cancel(JobId(1), timeout).await.map(|reply| reply.index)
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,8 +153,8 @@ async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
     for first in [Answer::Error(Code::Unknown), Answer::Silence] {
         let (node, client) = with_client([first, Answer::Error(Code::ResourceExhausted)]);
         // The silent attempt is given up after two seconds.
-        let within = if matches!(first, Answer::Silence) { Duration::from_secs(2) + SHORT } else { SHORT };
-        let error = outcome(&client, within).await.unwrap_err();
+        let timeout = if matches!(first, Answer::Silence) { Duration::from_secs(2) + SHORT } else { SHORT };
+        let error = outcome(&client, timeout).await.unwrap_err();
         assert!(matches!(error, ClientError::Unknown(_)), "{error:?}");
         assert!(node.attempts() >= 2);
     }

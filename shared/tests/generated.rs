@@ -9,9 +9,9 @@ use prost_types::FileDescriptorSet;
 fn descriptor_set_has_every_file() {
     let set = FileDescriptorSet::decode(raftdeck_shared::wire::DESCRIPTORS.as_slice()).unwrap();
     let described: BTreeSet<String> = set.file.iter().map(|file| file.name().to_owned()).collect();
-    let names = |folder: &'static str| {
-        let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto").join(folder)).unwrap();
-        files.map(move |file| format!("{folder}{}", file.unwrap().file_name().display()))
+    let names = |directory: &'static str| {
+        let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto").join(directory)).unwrap();
+        files.map(move |file| format!("{directory}{}", file.unwrap().file_name().display()))
     };
     assert_eq!(described, names("").chain(names("etcd/")).filter(|name| name.ends_with(".proto")).collect());
 }

@@ -4,10 +4,11 @@ use std::{env, error::Error, fs, path::Path};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut code = String::new();
-    for (list, folder) in [("LESSONS", "../lessons"), ("SCENARIOS", "../../node/sim/scenarios")] {
-        println!("cargo::rerun-if-changed={folder}");
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).canonicalize()?;
-        let files = fs::read_dir(folder)?.map(|file| Ok(file?.path())).collect::<Result<Vec<_>, std::io::Error>>()?;
+    for (list, directory) in [("LESSONS", "../lessons"), ("SCENARIOS", "../../node/sim/scenarios")] {
+        println!("cargo::rerun-if-changed={directory}");
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory).canonicalize()?;
+        let files =
+            fs::read_dir(directory)?.map(|file| Ok(file?.path())).collect::<Result<Vec<_>, std::io::Error>>()?;
         let mut files: Vec<_> = files.iter().filter(|file| file.extension().is_some_and(|is| is == "scn")).collect();
         files.sort();
         code +=

@@ -2,7 +2,7 @@
 //!
 //! This is the replicated state alone. `node/src/access` checks each call against it.
 //!
-//! Law: neither the log nor the state contains a token, only its hash. So a backup reveals no tokens.
+//! Invariant: neither the log nor the state contains a token, only its hash. So a backup reveals no tokens.
 
 pub mod audit;
 mod grant;

@@ -36,7 +36,7 @@ use tonic::codegen::Service;
 use tracing::{info, warn};
 
 /// Shared by all addresses of a name, so that a silent one does not take the whole time of an attempt.
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shorter than the five seconds after which many servers close a connection: a request that meets that costs an attempt.
 const IDLE_MAX: Duration = Duration::from_secs(4);
@@ -57,7 +57,7 @@ impl HttpClient {
         let proxy = find_proxy(url, proxy, &Matcher::from_env(), &no_proxy);
         let is_tls = url.scheme_str() == Some("https");
         let roots = match is_tls {
-            true => task::spawn_blocking(authorities).await.map_err(|ended| ended.to_string())??,
+            true => task::spawn_blocking(certificate_authorities).await.map_err(|ended| ended.to_string())??,
             false => RootCertStore::empty(),
         };
         let config = ClientConfig::builder_with_provider(provider());
@@ -66,7 +66,7 @@ impl HttpClient {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_WITHIN));
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let connector = HttpsConnector::from((Connector { tcp, proxy: proxy.clone() }, config));
         let mut client = Client::builder(TokioExecutor::new());
         let client = client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector);
@@ -114,7 +114,7 @@ fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher, no_proxy: &st
 }
 
 /// Those of the system, unless `SSL_CERT_FILE` or `SSL_CERT_DIR` names others.
-pub(super) fn authorities() -> Result<RootCertStore, String> {
+pub(super) fn certificate_authorities() -> Result<RootCertStore, String> {
     let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
     roots.add_parsable_certificates(found.certs);
     let why = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();

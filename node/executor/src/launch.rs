@@ -47,8 +47,8 @@ pub(super) async fn failure(handler: &Handler, code: Option<i32>, last_error: Op
 /// Runs a command as the user of a handler, with its environment. Returns the output, unless the command itself cannot run.
 async fn probe(handler: &Handler, command: &mut Command) -> Option<String> {
     command.env_clear().envs(handler_environment(handler).ok()?).stdin(Stdio::null()).kill_on_drop(true);
-    if let Some(folder) = &handler.working_directory {
-        command.current_dir(folder);
+    if let Some(directory) = &handler.working_directory {
+        command.current_dir(directory);
     }
     if let Some(user) = &handler.user {
         let Account { uid, gid } = Account::find(user).ok()?;

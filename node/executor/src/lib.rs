@@ -4,7 +4,7 @@
 //! and its leases are checked in the same way. So what is proven about the protocol holds here too, and a node with a damaged
 //! disk can still run jobs for the others.
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - No result is longer than the output limit: a longer one keeps its end.
 //! - A job that this machine cannot start is given back, and loses no attempt.
@@ -20,8 +20,8 @@
 //! - A timeout does not end a program that has left its process group (setsid).
 
 mod builtin;
+mod directory;
 mod failed_starts;
-mod folder;
 mod http;
 mod http_client;
 mod launch;
@@ -52,7 +52,7 @@ use tracing::warn;
 use crate::{offer::Offer, process::Host};
 
 pub use self::{
-    readiness::{doubt, lack},
+    readiness::{missing_requirement, url_warning},
     sandbox::unenforceable,
 };
 

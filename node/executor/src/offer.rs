@@ -62,7 +62,7 @@ impl Offer {
         let mut unavailable = Unavailable::new();
         if self.runs_jobs {
             for (name, handler) in handlers.clone() {
-                if let Ok(Some(why)) = task::spawn_blocking(move || readiness::lack(&handler)).await {
+                if let Ok(Some(why)) = task::spawn_blocking(move || readiness::missing_requirement(&handler)).await {
                     // The check explains the failure, and will see its end.
                     self.failed_starts.forget_before(&name, Instant::now());
                     handlers.remove(&name);

@@ -10,7 +10,7 @@ const CHUNK_BYTES: usize = 8 * 1024;
 
 /// The last bytes of a stream, and the number of all its bytes.
 ///
-/// Law: memory is bounded by the limit and one chunk.
+/// Invariant: memory is bounded by the limit and one chunk.
 #[derive(Debug)]
 pub(super) struct Tail {
     bytes_max: usize,

@@ -9,7 +9,7 @@
 //!
 //! Lines of stderr are the log of the job, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - The program leads a process group, and no process of that group is left when [`run`] ends or is dropped, or
 //!   when the node dies.
@@ -57,7 +57,7 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
-    folder, launch,
+    directory, launch,
     output::Tail,
     sandbox::{self, Account},
 };
@@ -78,7 +78,7 @@ const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 
 /// A service manager may signal all processes at once. The node has seen its own signal within this time.
-const SIGNALLED_WITHIN: Duration = Duration::from_millis(500);
+const SIGNAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What all programs of a node share.
 #[derive(Debug)]
@@ -143,11 +143,11 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
     }
     command.env_clear().env("HOME", &scratch.path).env("TMPDIR", &scratch.path);
     if !job.parents.is_empty() {
-        let folder = scratch
+        let directory = scratch
             .add_results(job, account)
             .map_err(|error| format!("no room for the results of parents: {error}"))?;
         let ids = Vec::from_iter(job.parents.iter().map(|parent| parent.id.to_string()));
-        command.env("PARENTS", ids.join(" ")).env("PARENT_RESULTS", folder);
+        command.env("PARENTS", ids.join(" ")).env("PARENT_RESULTS", directory);
     }
     if let Some(at_ms) = job.scheduled_at_ms {
         command
@@ -194,7 +194,7 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
         end
     };
     let status = end?.map_err(|error| format!("cannot wait for the program: {error}"))?;
-    if is_terminated(status) && timeout(SIGNALLED_WITHIN, host.stopping.clone().wait_for(|stop| *stop)).await.is_ok() {
+    if is_terminated(status) && timeout(SIGNAL_TIMEOUT, host.stopping.clone().wait_for(|stop| *stop)).await.is_ok() {
         return Err(JobError::Stopped(Stop::Shutdown));
     }
     Ok(Exit { status, stdout, stderr })
@@ -329,18 +329,19 @@ impl Drop for Group {
 }
 
 /// Empties the folder for working directories. A node that was killed did not remove them.
-pub(super) fn sweep(folder: &Path) -> io::Result<()> {
+pub(super) fn sweep(directory: &Path) -> io::Result<()> {
     let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
-    for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(folder))) {
-        let _ = folder::remove(&left.path()); // The node works without.
+    for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(directory)))
+    {
+        let _ = directory::remove(&left.path()); // The node works without.
     }
-    folder::remove(folder)?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+    directory::remove(directory)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
 /// Marks the working directories of this node among the temporary files of the machine.
-fn temporary_prefix(folder: &Path) -> String {
-    format!("raftdeck-{:x}-", raftdeck_machine::digest(&folder.as_os_str().as_encoded_bytes()))
+fn temporary_prefix(directory: &Path) -> String {
+    format!("raftdeck-{:x}-", raftdeck_machine::digest(&directory.as_os_str().as_encoded_bytes()))
 }
 
 /// The working directory of one attempt, removed afterwards.
@@ -349,11 +350,14 @@ struct Scratch {
 }
 
 impl Scratch {
-    fn create(folder: &Path, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<Scratch> {
+    fn create(directory: &Path, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<Scratch> {
         let name = format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple());
         // Another user cannot enter the data directory.
-        let path =
-            if owner.is_some() { public_temp_dir().join(temporary_prefix(folder) + &name) } else { folder.join(name) };
+        let path = if owner.is_some() {
+            public_temp_dir().join(temporary_prefix(directory) + &name)
+        } else {
+            directory.join(name)
+        };
         fs::DirBuilder::new().mode(0o700).create(&path)?;
         let scratch = Scratch { path };
         if let Some(Account { uid, gid }) = owner {
@@ -367,21 +371,21 @@ impl Scratch {
     /// Writes a file for each parent that has a result. Returns their folder.
     fn add_results(&self, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<PathBuf> {
         // Hidden, because a program may count on an empty directory.
-        let folder = self.path.join(".parents");
+        let directory = self.path.join(".parents");
         let give = |path: &Path| owner.map_or(Ok(()), |Account { uid, gid }| chown(path, Some(uid), Some(gid)));
-        fs::create_dir(&folder)?;
+        fs::create_dir(&directory)?;
         for (id, result) in job.parents.iter().filter_map(|parent| Some((parent.id, parent.result.as_ref()?))) {
-            let file = folder.join(id.to_string());
+            let file = directory.join(id.to_string());
             fs::write(&file, result).and_then(|()| give(&file))?;
         }
-        give(&folder).map(|()| folder)
+        give(&directory).map(|()| directory)
     }
 
     /// Removes the directory on a blocking thread: there may be many files in it.
     async fn remove(mut self) {
         let path = std::mem::take(&mut self.path);
         let removed = path.clone();
-        if let Ok(Err(error)) = task::spawn_blocking(move || folder::remove(&removed)).await {
+        if let Ok(Err(error)) = task::spawn_blocking(move || directory::remove(&removed)).await {
             warn!(path = %path.display(), %error, "cannot remove the working directory of a job");
         }
     }
@@ -391,7 +395,7 @@ impl Drop for Scratch {
     /// Removes the directory of an attempt that was dropped before its end.
     fn drop(&mut self) {
         if !self.path.as_os_str().is_empty() {
-            let _ = folder::remove(&self.path);
+            let _ = directory::remove(&self.path);
         }
     }
 }

@@ -18,11 +18,11 @@ use crate::{http, http_client, process, sandbox};
 const SHEBANG_BYTES_MAX: u64 = 256;
 
 /// Says why every job of a handler would fail here.
-pub fn lack(handler: &Handler) -> Option<String> {
-    check_files(handler).and_then(|()| check_user(handler)).and_then(|()| check_authorities(handler)).err()
+pub fn missing_requirement(handler: &Handler) -> Option<String> {
+    check_files(handler).and_then(|()| check_user(handler)).and_then(|()| check_certificate_authorities(handler)).err()
 }
 
-/// The part of [`lack`] that is cheap enough for each job.
+/// The part of [`missing_requirement`] that is cheap enough for each job.
 pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
     programs(handler)?;
     handler.secret_file.as_deref().map(http::read_keys).transpose()?;
@@ -43,7 +43,7 @@ fn check_user(handler: &Handler) -> Result<(), String> {
 }
 
 /// Says what is unusual about the URL of a handler. It works, but may be a typing error.
-pub fn doubt(handler: &Handler) -> Option<String> {
+pub fn url_warning(handler: &Handler) -> Option<String> {
     let url: Uri = handler.url.as_ref()?.parse().ok()?;
     let host = url.host()?;
     if url.authority()?.as_str().ends_with(':') {
@@ -59,13 +59,13 @@ pub fn doubt(handler: &Handler) -> Option<String> {
 /// Checks that the program of a handler and its interpreters exist, and returns their names.
 pub(super) fn programs(handler: &Handler) -> Result<Vec<String>, String> {
     let Some(program) = handler.command.first() else { return Ok(Vec::new()) };
-    let folder = handler.working_directory.as_deref();
-    if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
-        return Err(format!("working_directory {} is no directory", folder.display()));
+    let directory = handler.working_directory.as_deref();
+    if let Some(directory) = directory.filter(|directory| !directory.is_dir()) {
+        return Err(format!("working_directory {} is no directory", directory.display()));
     }
     handler.user.as_deref().map(sandbox::Account::find).transpose()?;
     let variables = process::handler_environment(handler)?;
-    let locate = |name: &str| find(name, &variables["PATH"], folder);
+    let locate = |name: &str| find(name, &variables["PATH"], directory);
     let path = locate(program)?;
     let mut names = vec![program.clone()];
     for interpreter in interpreters(&first_line(&path).unwrap_or_default()) {
@@ -102,10 +102,10 @@ fn interpreters(line: &str) -> Vec<&str> {
     }
 }
 
-fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<PathBuf, String> {
+fn find(program: &str, search_path: &str, directory: Option<&Path>) -> Result<PathBuf, String> {
     let can_run =
         |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
-    let whole = |path: &Path| if path.is_absolute() { Some(path.to_owned()) } else { Some(folder?.join(path)) };
+    let whole = |path: &Path| if path.is_absolute() { Some(path.to_owned()) } else { Some(directory?.join(path)) };
     if !program.contains('/') {
         let found =
             env::split_paths(search_path).filter_map(|bin| whole(&bin.join(program))).find(|path| can_run(path));
@@ -119,12 +119,12 @@ fn find(program: &str, search_path: &str, folder: Option<&Path>) -> Result<PathB
     }
 }
 
-fn check_authorities(handler: &Handler) -> Result<(), String> {
+fn check_certificate_authorities(handler: &Handler) -> Result<(), String> {
     // To read them takes milliseconds, so that is done only until they are found.
     static ARE_FOUND: AtomicBool = AtomicBool::new(false);
     let is_tls = handler.url.as_ref().is_some_and(|url| url.to_lowercase().starts_with("https:"));
     if is_tls && !ARE_FOUND.load(Ordering::Relaxed) {
-        http_client::authorities()?;
+        http_client::certificate_authorities()?;
         ARE_FOUND.store(true, Ordering::Relaxed);
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! Limits must be set between fork and exec, which safe Rust cannot do. So the program is started through `prlimit` of util-linux.
 //! macOS has no such program; there, a node does not start if a handler has limits.
 //!
-//! Law: a program that cannot be confined as its handler says does not run.
+//! Invariant: a program that cannot be confined as its handler says does not run.
 
 use std::{collections::BTreeMap, fs};
 

@@ -6,7 +6,7 @@
 //! Addresses that an administrator has changed in the log come before all three, unless the node's own hello confirms those
 //! that it had without the change. It has then not moved yet, or it has moved again and the files were edited.
 //!
-//! Law: the memory that unknown nodes can use is bounded.
+//! Invariant: the memory that unknown nodes can use is bounded.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// How long a request waits for a leader.
-const LEADER_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause between two attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
@@ -82,7 +82,7 @@ impl Call {
         request: O,
         repeated: Repeated,
     ) -> Result<O::Reply, Status> {
-        let (deadline, mut unknown) = (Instant::now() + LEADER_WITHIN, None);
+        let (deadline, mut unknown) = (Instant::now() + LEADER_TIMEOUT, None);
         loop {
             let status = match self.node.execute(request.clone().into_call()).await {
                 Ok(outcome) => {
@@ -106,7 +106,7 @@ impl Call {
 
 /// Reads, and tries again during an election.
 pub(crate) async fn read<'a, T>(attempt: impl Fn() -> Answer<'a, T>) -> Result<T, Error> {
-    let deadline = Instant::now() + LEADER_WITHIN;
+    let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {
         match attempt().await {
             Err(status) if status.code() == tonic::Code::FailedPrecondition && Instant::now() < deadline => {}

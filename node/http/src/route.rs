@@ -33,7 +33,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 /// A larger body is parsed on another thread, so that it does not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-const BODY_WITHIN: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Most characters of a parser's error, which may quote the request.
 const ERROR_CHARS_MAX: usize = 500;
@@ -125,9 +125,9 @@ impl Route {
         if let Some((name, _)) = form_urlencoded::parse(query.as_bytes()).next() {
             return Err(Error::in_field(&shown(&name), "expected it in the body, not in the query"));
         }
-        let body = timeout(BODY_WITHIN, to_bytes(body, BODY_BYTES_MAX)).await;
+        let body = timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await;
         let body = body.map_err(|_| {
-            Error::new(StatusCode::REQUEST_TIMEOUT, format!("the body has not come within {BODY_WITHIN:?}"))
+            Error::new(StatusCode::REQUEST_TIMEOUT, format!("the body has not come within {BODY_TIMEOUT:?}"))
         })?;
         let too_large = format!("the body is incomplete or too large, the limit is {BODY_BYTES_MAX} bytes");
         let body = body.map_err(|_| Error::new(StatusCode::PAYLOAD_TOO_LARGE, too_large))?;

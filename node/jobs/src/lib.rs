@@ -26,7 +26,7 @@
 //! expire   scheduled | available | blocked | suspended -> discarded     it did not start in time
 //! ```
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - A job has at most one live lease, and its tokens only grow.
 //! - Only the holder of the live token changes a running job, apart from time; every other worker is refused

@@ -203,7 +203,7 @@ impl Jobs {
     /// Takes the changes since the last call, and adds the changed jobs to the sums of the digests. So a job that
     /// changes often between two calls is digested once.
     pub(crate) fn take_changed(&mut self) -> JobRecords {
-        self.pace.taken();
+        self.backpressure.taken();
         self.changed_bytes = 0;
         let changed = std::mem::take(&mut self.changed);
         let take = |id: JobId| {
@@ -225,7 +225,7 @@ impl Jobs {
 
     /// The state database has these changes.
     pub(crate) fn persisted(&mut self, records: &JobRecords) {
-        self.pace.written();
+        self.backpressure.written();
         self.drop_finished(&records.jobs);
         self.deleted.retain(|which| !records.deleted.contains(which));
         self.withdrawals.persisted(&records.withdrawn);

@@ -28,14 +28,14 @@ enum Kept {
 impl Jobs {
     /// Applies an operation. The user pays for the jobs or the schedule that it adds.
     pub fn execute(&mut self, op: &Op, user: Option<&str>, at: At, events: &mut Vec<JobEvent>) -> Reply {
-        self.pace.begin_operation();
-        let most = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
+        self.backpressure.begin_operation();
+        let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
         let reply = match user {
             Some(user) if op.new_jobs().next().is_some() => self.apply_for(user, op, at, events),
             _ => op.apply(self, at, events),
         };
         if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
-            self.spread_signals(most, at, events);
+            self.spread_signals(maximum, at, events);
         }
         reply
     }
@@ -98,7 +98,7 @@ impl Service for Jobs {
             self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
-        let of_jobs = if self.pace.is_behind() { [None, None] } else { [job, signals] };
+        let of_jobs = if self.backpressure.is_behind() { [None, None] } else { [job, signals] };
         others.into_iter().chain(of_jobs).flatten().min()
     }
 
@@ -136,7 +136,7 @@ impl Service for Jobs {
         self.persisted(records);
     }
 
-    fn leave_to_disk(&mut self, records: &JobRecords, warm_bytes: u64) {
+    fn evict(&mut self, records: &JobRecords, warm_bytes: u64) {
         self.cool(records, warm_bytes);
     }
 

@@ -1,7 +1,7 @@
 //! Keeps operations independent of which values are in memory.
 //!
 //! - An operation that *decides* by values (it compares, sorts or keeps them) runs only when they are here. The replica, or whoever
-//!   steps a [`Scan`](crate::Scan), asks which are absent, reads them, and gives them [back](Keys::take_back). While such an operation
+//!   steps a [`Scan`](crate::Scan), asks which are absent, reads them, and gives them [back](Keys::load_values). While such an operation
 //!   is in flight, no value leaves.
 //! - A reply and an event may lack values. The node that answers [looks them up](Keys::stored_as).
 //! - Sessions and operations in flight keep replies, which must be the same on all replicas. So from format 4 on, the reply to a log
@@ -148,11 +148,11 @@ impl Keys {
     }
 
     /// Keeps values that were read from the state database, by their places. Others first leave memory until they take `warm_bytes`.
-    pub fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
+    pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
         if self.needs_in_flight().spans.is_empty() {
             self.history.changes.cool(warm_bytes);
         }
-        values.iter().for_each(|(place, value)| self.history.changes.take_back(*place, value));
+        values.iter().for_each(|(place, value)| self.history.changes.load_value(*place, value));
     }
 
     /// The state database has all changes that were taken.

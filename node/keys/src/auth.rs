@@ -1,6 +1,6 @@
 //! Users and roles as etcd has them: a role permits reading or writing ranges of keys.
 //!
-//! Laws:
+//! Invariants:
 //! - until authentication is enabled, every sender may do everything within its prefixes, if it has some;
 //! - while it is enabled, the user `root` exists and has the role `root`, which permits everything;
 //! - permissions are checked when an operation is applied, so a revocation holds from its log entry on.

@@ -5,10 +5,10 @@
 
 use crate::{Action, KeyValue, Keys, Op, Put, limits::KEPT_VALUE_BYTES_MAX};
 
-const FOLDER: &[u8] = b"celery/";
+const DIRECTORY: &[u8] = b"celery/";
 
 /// These folders have one key for each exchange or binding. Workers need them to start and for remote control.
-const EXEMPT_FOLDERS: [&[u8]; 2] = [b"broadcasts", b"bindings"];
+const EXEMPT_DIRECTORIES: [&[u8]; 2] = [b"broadcasts", b"bindings"];
 
 /// The first byte of a value that tells a caller that its result was refused.
 const NOTICE: u8 = b'!';
@@ -81,11 +81,11 @@ fn has_put(action: &Action, matches: &impl Fn(&Put) -> bool) -> bool {
 
 /// A key is `celery/KIND/..`, `celery/apps/NAME/KIND/..` or `celery/queues/NAME/KIND/..`.
 fn is_counted(key: &[u8]) -> bool {
-    let Some(path) = key.strip_prefix(FOLDER) else { return false };
-    let mut folders = path.split(|byte| *byte == b'/');
-    let kind = match folders.next() {
-        Some(b"apps" | b"queues") => folders.nth(1),
+    let Some(path) = key.strip_prefix(DIRECTORY) else { return false };
+    let mut directories = path.split(|byte| *byte == b'/');
+    let kind = match directories.next() {
+        Some(b"apps" | b"queues") => directories.nth(1),
         kind => kind,
     };
-    !kind.is_some_and(|kind| EXEMPT_FOLDERS.contains(&kind))
+    !kind.is_some_and(|kind| EXEMPT_DIRECTORIES.contains(&kind))
 }

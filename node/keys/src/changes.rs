@@ -156,7 +156,7 @@ impl Changes {
     }
 
     /// Keeps a value that was read from the state database, if it is the one that is absent at this place.
-    pub(crate) fn take_back(&mut self, place: u64, value: &Bytes) {
+    pub(crate) fn load_value(&mut self, place: u64, value: &Bytes) {
         let Some(slot) = self.slot_mut(place).filter(|slot| slot.change.is_absent()) else { return };
         let whole = KeyValue { value: value.clone(), absent_bytes: 0, ..slot.change.clone() };
         if digest(&(place, &whole)) == slot.digest {

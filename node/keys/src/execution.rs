@@ -132,10 +132,10 @@ impl Execution {
                     done
                 }
                 Some(Step::Delete { delete, count, previous }) => {
-                    let most = left.div_ceil(CHANGE_WORK);
-                    let mut unused = most;
+                    let maximum = left.div_ceil(CHANGE_WORK);
+                    let mut unused = maximum;
                     let (span, rest) = keys.history.split(&delete.span, revision, &mut unused);
-                    *left = left.saturating_sub((most - unused) * CHANGE_WORK);
+                    *left = left.saturating_sub((maximum - unused) * CHANGE_WORK);
                     let deleted = keys.delete(&span, revision);
                     *count += length(&deleted);
                     if delete.returns_previous {

@@ -3,7 +3,7 @@
 //! [`Keys`] is a pure function of the log, like the job service beside it. It has the semantics of etcd's version 3, so that
 //! existing clients work: `node/src/api/etcd` speaks their protocol.
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - Everything that an operation changes has one revision, the next one. An operation that changes nothing has none.
 //! - A large operation takes several entries, and its revision appears with the last of them (`pieces`).

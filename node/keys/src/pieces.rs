@@ -215,10 +215,10 @@ impl Keys {
     /// Ends leases whose time is over, as many as this entry may.
     pub(crate) fn end_leases(&mut self, from_ms: u64, at: At) {
         for count in 0..TICK_LEASES_MAX {
-            let most = self.pieces.left().div_ceil(CHANGE_WORK);
-            let mut unused = most;
+            let maximum = self.pieces.left().div_ceil(CHANGE_WORK);
+            let mut unused = maximum;
             let ended = self.leases.next_ended(from_ms, at.now_ms, &mut unused);
-            self.pieces.spend((most - unused) * CHANGE_WORK);
+            self.pieces.spend((maximum - unused) * CHANGE_WORK);
             // Writers wait for a lease that ends in pieces, so one that fits into a tick is left to the next.
             let fits = |lease: &LeaseId| count == 0 || self.leases.keys(*lease).len() < unused;
             let Some(lease) = ended.filter(fits) else { return };

@@ -13,11 +13,11 @@ pub struct Scan {
     op: Op,
     counts_partly: bool,
     /// `None` before the first piece.
-    progress: Option<Progress>,
+    progress: Option<ScanState>,
 }
 
 #[derive(Debug)]
-enum Progress {
+enum ScanState {
     Action(Execution),
     /// Only the history knows the keys of a lease as of a revision, so all keys are searched.
     Lease {
@@ -27,7 +27,7 @@ enum Progress {
     },
 }
 
-impl Progress {
+impl ScanState {
     fn revision(&self) -> i64 {
         match self {
             Self::Action(execution) => execution.before,
@@ -36,7 +36,7 @@ impl Progress {
     }
 
     /// Returns `None` if the operation needs no pieces.
-    fn begin(op: &Op, store: &Keys, piece_keys: usize, counts_partly: bool) -> Option<Progress> {
+    fn begin(op: &Op, store: &Keys, piece_keys: usize, counts_partly: bool) -> Option<ScanState> {
         match op {
             Op::Do(action) if action.has_range() || action.has_many_parts() => {
                 let mut execution = Execution::unlimited(action.clone(), store.revision());
@@ -84,7 +84,7 @@ impl Scan {
 
     /// The keys in the reply so far.
     pub fn key_count(&self) -> usize {
-        if let Some(Progress::Action(execution)) = &self.progress { execution.key_count() } else { 0 }
+        if let Some(ScanState::Action(execution)) = &self.progress { execution.key_count() } else { 0 }
     }
 
     /// The places of the values that must be here before the next [`Scan::step`].
@@ -92,18 +92,18 @@ impl Scan {
         let so_far = self.progress.as_ref().filter(|progress| progress.revision() >= store.compacted());
         let mut needs = Needs::default();
         match (so_far, self.op.split().1) {
-            (Some(Progress::Action(execution)), _) => execution.add_needs(&mut needs),
+            (Some(ScanState::Action(execution)), _) => execution.add_needs(&mut needs),
             (None, Op::Do(action)) => needs.action(action),
             _ => {}
         }
-        needs.absent(&store.history, &[so_far.map_or(store.revision(), Progress::revision)], Some(piece_keys))
+        needs.absent(&store.history, &[so_far.map_or(store.revision(), ScanState::revision)], Some(piece_keys))
     }
 
     /// Reads the next piece; see [`Keys::split_span`] for its size. Returns the reply, or the scan if keys are left.
     pub fn step(mut self, store: &Keys, piece_keys: usize) -> ControlFlow<Reply, Scan> {
         let (sender, op) = self.op.split();
         let so_far = self.progress.take().filter(|progress| progress.revision() >= store.compacted());
-        let Some(mut progress) = so_far.or_else(|| Progress::begin(op, store, piece_keys, self.counts_partly)) else {
+        let Some(mut progress) = so_far.or_else(|| ScanState::begin(op, store, piece_keys, self.counts_partly)) else {
             return ControlFlow::Break(store.read(&self.op).expect("the operation only reads"));
         };
         let outcome = store.permits(sender, op).and_then(|()| progress.advance(store, piece_keys));

@@ -3,7 +3,7 @@
 //! Calls that are waiting at the leader at the same time share an entry, and with it the cost of an entry: a row, its
 //! checksums, and a round of consensus.
 //!
-//! Law: an id that is the index of a log entry is given once. The id of a session is the index of the entry that opened
+//! Invariant: an id that is the index of a log entry is given once. The id of a session is the index of the entry that opened
 //! it, so the call that opens a session has an entry of its own. For other ids, the service says which calls may share
 //! an entry ([`Operation::may_follow`]).
 //!
@@ -160,7 +160,7 @@ impl<O: Operation> Command<O> {
         Self { stamp_ms, elapsed_ms: None, calls: vec![call] }
     }
 
-    /// Whether a call may be added. See the law at the head of this file.
+    /// Whether a call may be added. See the invariant at the head of this file.
     pub fn takes(&self, op: &O) -> bool {
         match self.calls.first() {
             None => true,

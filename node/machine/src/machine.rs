@@ -259,9 +259,9 @@ impl<S: Service> Machine<S> {
         self.service.records_persisted(&changes.records);
     }
 
-    /// See [`Service::leave_to_disk`]. The changes must be durable.
-    pub fn leave_to_disk(&mut self, changes: &Changes<S>, warm_bytes: u64) {
-        self.service.leave_to_disk(&changes.records, warm_bytes);
+    /// See [`Service::evict`]. The changes must be durable.
+    pub fn evict(&mut self, changes: &Changes<S>, warm_bytes: u64) {
+        self.service.evict(&changes.records, warm_bytes);
     }
 
     /// See [`Service::absent`].
@@ -269,9 +269,9 @@ impl<S: Service> Machine<S> {
         command.calls.iter().flat_map(|call| self.service.absent(&call.op)).collect()
     }
 
-    /// See [`Service::take_back`].
-    pub fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
-        self.service.take_back(values, warm_bytes);
+    /// See [`Service::load_values`].
+    pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
+        self.service.load_values(values, warm_bytes);
     }
 
     /// Every persisted table.

@@ -66,7 +66,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn records_persisted(&mut self, records: &Self::Records);
 
     /// Lets such records leave memory in part, although they are still in use, until the whole ones take at most `warm_bytes`.
-    fn leave_to_disk(&mut self, _records: &Self::Records, _warm_bytes: u64) {}
+    fn evict(&mut self, _records: &Self::Records, _warm_bytes: u64) {}
 
     /// The numbers of the values that have left memory, and must be back before an entry with this operation is applied.
     fn absent(&self, _op: &Self::Op) -> Vec<u64> {
@@ -74,7 +74,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     }
 
     /// Takes back such values. Others first leave memory until they take at most `warm_bytes`.
-    fn take_back(&mut self, _values: &[(u64, Bytes)], _warm_bytes: u64) {}
+    fn load_values(&mut self, _values: &[(u64, Bytes)], _warm_bytes: u64) {}
 
     fn meta(&self, now_ms: u64, state_hash: u64) -> Self::Meta;
 

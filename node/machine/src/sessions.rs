@@ -10,7 +10,7 @@
 //! several sessions. (If a session allowed several calls at a time, a long poll of half a minute would make it keep the
 //! answers to all calls since.)
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - Of all entries with the same session and number, at most one has an effect.
 //! - The others are answered with its answer and its log index, or are refused.

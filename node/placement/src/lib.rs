@@ -1,9 +1,9 @@
 //! Which nodes hold the replicas of each Raft group, and the controller that moves them.
 //!
 //! The controller, [`plan`], turns the [`Table`] and what it has [`Observed`] into an [`Order`], which changes the
-//! table. The [`Steward`] on the leader of each group executes the [`Move`] that it finds there, and makes a [`Report`].
+//! table. The [`Reconciler`] on the leader of each group executes the [`Move`] that it finds there, and makes a [`Report`].
 //!
-//! Laws:
+//! Invariants:
 //! - the controller has no state, so a new one continues from the table;
 //! - the table refuses an order from a deposed controller, or one that was planned for another epoch;
 //! - a group has one move at a time, and a node takes part in at most two that are not abandoned;
@@ -19,9 +19,9 @@ mod hashing;
 mod lineage;
 mod min_cost_flow;
 mod observed;
+mod reconciler;
 mod restart;
 mod service;
-mod steward;
 mod survey;
 mod table;
 
@@ -31,9 +31,9 @@ pub use self::{
     controller::plan,
     lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery},
     observed::{Observed, Report},
+    reconciler::{Reconciler, Step, report},
     restart::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart},
     service::{Op, Placement},
-    steward::{Step, Steward, report},
-    survey::{Patience, Survey},
+    survey::{Survey, Timeouts},
     table::{Epoch, Group, Move, Node, Order, Refusal, State, Table, Zone},
 };

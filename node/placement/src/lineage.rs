@@ -72,7 +72,7 @@ impl Recovery {
 }
 
 impl Table {
-    /// Lets the node of a recovery lead the group, and replaces the silent replicas. The steward then adds the others.
+    /// Lets the node of a recovery lead the group, and replaces the silent replicas. The reconciler then adds the others.
     pub(crate) fn recover(&mut self, recovery: &Recovery) -> Result<(), Refusal> {
         let Recovery { group, node, silent, .. } = recovery;
         let row = self.groups.get(group).ok_or(Refusal::NoGroup(*group))?;

@@ -1,6 +1,6 @@
 //! The order of a rolling restart.
 //!
-//! Laws:
+//! Invariants:
 //! - nodes that are down start before any node stops;
 //! - a node stops only if each group in which it votes has a leader, and a majority that is ready without it: now, and after
 //!   the move that is in flight. A group of fewer than three voters never has that: it pauses, once all its voters are ready;

@@ -20,7 +20,7 @@ pub struct Survey {
 
 /// The times by which the controller judges nodes.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct Timeouts {
     pub tick_ms: u64,
     /// A node that was silent for so long gets no replicas and no leadership ...
     pub silent_after_ms: u64,
@@ -31,16 +31,17 @@ pub struct Patience {
 impl Survey {
     /// Begins a survey on the replica of group 1, which has led for `led_ms`. Returns `None` unless it has led for long enough
     /// to know which nodes are silent.
-    pub fn of(raft: &Raft, table: &Table, led_ms: u64, patience: Patience) -> Option<Survey> {
-        let Patience { tick_ms, silent_after_ms, dead_after_ms } = patience;
+    pub fn of(raft: &Raft, table: &Table, led_ms: u64, timeouts: Timeouts) -> Option<Survey> {
+        let Timeouts { tick_ms, silent_after_ms, dead_after_ms } = timeouts;
         if raft.role() != RoleKind::Leader || !raft.in_touch() || led_ms <= silent_after_ms {
             return None;
         }
-        let heard: BTreeMap<_, _> = raft.followers().map(|(node, view)| (node, view.heard_ticks_ago)).collect_map();
+        let last_contact: BTreeMap<_, _> =
+            raft.followers().map(|(node, view)| (node, view.last_contact_ticks_ago)).collect_map();
         let members = raft.membership().members();
         let others = members.iter().chain(table.nodes.keys()).filter(|node| **node != raft.id());
         let silent = others.filter_map(|node| {
-            let ms = heard.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
+            let ms = last_contact.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
             // The time is rounded, so that the survey stays the same while nothing happens.
             (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
         });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::Prospect;
+use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
     groups::GroupSet,
@@ -43,24 +43,24 @@ pub async fn claim<H: Host>(
     turn: usize,
 ) -> Result<ClaimReply, Status> {
     let claiming = Claiming::new(host, caller, claim);
-    let mut prospects = Vec::new();
+    let mut predictions = Vec::new();
     let mut failure = None;
-    for (group, prospect) in claiming.prospects(groups, turn).await? {
-        match prospect {
-            Ok(prospect) => prospects.push((group, prospect)),
+    for (group, prediction) in claiming.predictions(groups, turn).await? {
+        match prediction {
+            Ok(prediction) => predictions.push((group, prediction)),
             Err(PeerError::Refused(status)) => return Err(status),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
     let mut nothing = match failure {
-        Some(error) if prospects.is_empty() => Err(error.into()),
+        Some(error) if predictions.is_empty() => Err(error.into()),
         _ => Ok(ClaimReply::default()),
     };
-    prospects.retain(|(_, prospect)| *prospect != Prospect::Idle);
-    prospects.order_by_key(|(_, prospect)| *prospect);
-    for (group, prospect) in prospects {
+    predictions.retain(|(_, prediction)| *prediction != Prediction::Idle);
+    predictions.order_by_key(|(_, prediction)| *prediction);
+    for (group, prediction) in predictions {
         // A claim that is sent again gets what it has got there, and nothing else.
-        if prospect == Prospect::Done {
+        if prediction == Prediction::Done {
             return Ok(host.claim(group, caller, &claiming.claim).await?);
         }
         let reply = claiming.claim_now(group).await?;
@@ -104,25 +104,25 @@ impl<'a, H: Host> Claiming<'a, H> {
 
     /// Asks all groups what the claim would get. One that is sent again must go where it has leased jobs, so it waits for a group
     /// that may only be electing a leader.
-    async fn prospects(
+    async fn predictions(
         &self,
         groups: GroupSet,
         turn: usize,
-    ) -> Result<Vec<(GroupId, Result<Prospect, PeerError>)>, Status> {
+    ) -> Result<Vec<(GroupId, Result<Prediction, PeerError>)>, Status> {
         let host = self.host;
         let call = &Request::Claim(self.claim.clone());
         let predict = |group| async move {
             self.probe(group);
-            let is_silent = host.memory().silent_since(group).is_some();
+            let is_silent = host.volatile_state().silent_since(group).is_some();
             let time = if is_silent { SILENT_MAX } else { host.limit(OTHER_GROUP_MAX) };
             (group, host.predict(group, self.caller, call, time).await)
         };
         let is_electing = |group| {
-            host.memory().silent_since(group).is_some_and(|since| host.now() < since + host.limit(ELECTION_MAX))
+            host.volatile_state().silent_since(group).is_some_and(|since| host.now() < since + host.limit(ELECTION_MAX))
         };
         loop {
             let asked = join_all(Vec::from_iter(groups.in_turn(turn).map(predict))).await;
-            if self.claim.session.is_none() || asked.iter().any(|(_, own)| matches!(own, Ok(Prospect::Done))) {
+            if self.claim.session.is_none() || asked.iter().any(|(_, own)| matches!(own, Ok(Prediction::Done))) {
                 return Ok(asked);
             }
             match asked.iter().find(|(group, own)| own.is_err() && is_electing(*group)) {
@@ -135,7 +135,7 @@ impl<'a, H: Host> Claiming<'a, H> {
 
     /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.
     fn probe(&self, group: GroupId) {
-        if self.host.memory().takes_probe(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
+        if self.host.volatile_state().takes_probe(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
             let host = self.host.clone();
             // Any read will do, and every release knows this one.
             self.host
@@ -169,7 +169,7 @@ impl<'a, H: Host> Claiming<'a, H> {
                 Ok(false) | Err(_) => self.host.sleep(PAUSE).await,
             }
         }
-        self.host.memory().set_silent(group, false, self.host.now());
+        self.host.volatile_state().set_silent(group, false, self.host.now());
         Ok(group)
     }
 }

@@ -42,7 +42,7 @@ impl PeerRequest for AwaitedAs {
     type Reply = Vec<Condition>;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         Ok(visible(&look_up_all(group, self.0).await?, caller).flat_map(Job::awaited_as).collect())
     }
 }
@@ -69,7 +69,7 @@ impl PeerRequest for FindDependents {
     type Reply = Dependents;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let FindDependents { conditions, after } = self;
         // Memory first: a job leaves it only after the state database has it.
         let wanted = conditions.clone();

@@ -9,7 +9,7 @@ use futures_util::{
 use raftdeck_access::audit::Outcome;
 use raftdeck_jobs::{JobId, Name};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::Prospect;
+use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{client::Revived, query::Query, wire};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tonic::Status;
@@ -17,7 +17,7 @@ use tonic::Status;
 use crate::{
     error::{PeerError, is_not_done},
     local_group::{LocalGroup, Pending},
-    memory::Memory,
+    volatile_state::VolatileState,
 };
 
 /// Time for another group to answer. A client waits two seconds for a node.
@@ -33,7 +33,7 @@ pub trait Host: Clone + Send + Sync + 'static {
     /// This node's replica of a group, whether it leads or not.
     fn group(&self, group: GroupId) -> Result<&Self::Group, Status>;
 
-    fn memory(&self) -> &Memory;
+    fn volatile_state(&self) -> &VolatileState;
 
     /// The time since the start of the node, by a monotonic clock.
     fn now(&self) -> Duration;
@@ -72,7 +72,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         caller: &Self::Caller,
         call: &wire::call::Request,
         timeout: Duration,
-    ) -> impl Pending<Prospect, PeerError>;
+    ) -> impl Pending<Prediction, PeerError>;
 
     /// Waits until a claim would get a job in one group. Returns false at the end of its wait.
     fn await_jobs(
@@ -177,7 +177,7 @@ pub async fn at_leader<H: Host, T, There: Pending<T, PeerError>>(
         Some(answer) => answer.map_err(PeerError::from),
         None => there(end.saturating_sub(host.now())).await,
     };
-    host.memory().set_silent(group, matches!(answer, Err(PeerError::NotDone(_))), host.now());
+    host.volatile_state().set_silent(group, matches!(answer, Err(PeerError::NotDone(_))), host.now());
     answer
 }
 

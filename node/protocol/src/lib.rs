@@ -19,15 +19,15 @@ mod error;
 mod host;
 mod local_group;
 pub mod lookups;
-mod memory;
 pub mod retention;
 pub mod schedule_names;
 pub mod search;
+mod volatile_state;
 
 pub use self::{
     as_of::AsOf,
     error::{PeerError, is_not_done, is_unknown, unexpected},
     host::{Caller, Host, Kind, OTHER_GROUP_MAX, PeerRequest, ask, at_leader, serve, timeout},
     local_group::{LocalGroup, Pending},
-    memory::Memory,
+    volatile_state::VolatileState,
 };

@@ -29,7 +29,7 @@ pub trait LocalGroup: Send + Sync {
     fn retention(&self) -> JobSettings;
 
     /// Waits until a read is linearizable, and `min_index` is applied.
-    fn confirm(&self, min_index: u64) -> impl Pending<()>;
+    fn read_barrier(&self, min_index: u64) -> impl Pending<()>;
 
     fn query<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> impl Pending<T>;
 

@@ -23,7 +23,7 @@ impl PeerRequest for ReadParents {
     type Reply = Parents;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         own_parents(group, &self.0).await
     }
 }
@@ -41,7 +41,7 @@ impl PeerRequest for ReadLock {
     type Reply = Option<i64>;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         group.read_machine(move |machine| machine.service().keys.oldest_holder(&self.lock, self.token)).await
     }
 }

@@ -27,7 +27,7 @@ impl PeerRequest for CountKept {
     type Reply = Kept;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let Some(rules) = rules_of_cluster(group) else { return Ok(Kept::default()) };
         group.read_state_db(move |conn, store| store.with_retention(rules.clone()).kept(conn, self.surplus)).await
     }
@@ -74,7 +74,7 @@ pub async fn trim(host: &impl Host) -> Result<bool, Status> {
     let kept = kept_in(host, groups, surplus).await;
     let Some(Trim { before_ms, .. }) = Trim::choose(&kept, rules.keep_finished, surplus) else { return Ok(false) };
     // A deposed leader may go by settings that no longer hold.
-    first.confirm(0).await?;
+    first.read_barrier(0).await?;
     if first.retention() != rules {
         return Ok(false);
     }

@@ -36,8 +36,8 @@ impl PeerRequest for UseOfName {
 
     async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
         // The mark first: it goes only after the schedule has come.
-        let is_marked = host.memory().marked_names().contains(&(group.id(), self.0.clone()));
-        group.confirm(0).await?;
+        let is_marked = host.volatile_state().marked_names().contains(&(group.id(), self.0.clone()));
+        group.read_barrier(0).await?;
         if group.read_jobs(move |jobs, _| jobs.schedule(&self.0).is_some()).await? {
             return Ok(NameUse::Taken);
         }
@@ -52,14 +52,14 @@ struct Mark<H: Host> {
 
 impl<H: Host> Mark<H> {
     fn set(host: &H, group: GroupId, name: &Name) -> Mark<H> {
-        host.memory().marked_names().push((group, name.clone()));
+        host.volatile_state().marked_names().push((group, name.clone()));
         Mark { host: host.clone(), name: (group, name.clone()) }
     }
 }
 
 impl<H: Host> Drop for Mark<H> {
     fn drop(&mut self) {
-        let mut marks = self.host.memory().marked_names();
+        let mut marks = self.host.volatile_state().marked_names();
         if let Some(place) = marks.iter().position(|mark| *mark == self.name) {
             marks.swap_remove(place);
         }
@@ -75,7 +75,7 @@ pub async fn set_unique<H: Host>(
 ) -> Result<Applied, Status> {
     let id = group.id();
     let mut mark = Some(Mark::set(host, id, name));
-    group.confirm(0).await?;
+    group.read_barrier(0).await?;
     let term = group.led_term();
     let session = proposal.session;
     let has_run = group.read_machine(move |machine| session.is_some_and(|call| machine.has_run(call))).await?;

@@ -25,7 +25,7 @@ impl Node {
         let has_later_commit = self.term() > damage.term && self.commit > Index(0) && self.own_term_committed();
         if is_restored || has_later_commit {
             self.end_damage();
-            self.observe(Observation::Refilled { index: self.agreed });
+            self.observe(Observation::Resynced { index: self.agreed });
         }
     }
 }

@@ -4,7 +4,7 @@
 //! would vote for it. Only when a majority grants such a pre-vote does it raise the term and campaign. So a node that
 //! was cut off, or whose log is behind, comes back without having raised the term, and does not disturb the leader.
 //!
-//! Laws:
+//! Invariants:
 //! - a node votes once a term, for one candidate, and only if the candidate's log is at least as complete as its own;
 //! - a node does not vote while it has heard a leader within the shortest election timeout;
 //! - a request for votes leaves only when the candidate's whole log is on disk. Otherwise the candidate could crash,
@@ -52,7 +52,7 @@ impl Node {
         self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect_set()
     }
 
-    /// The first node that must still grant its pre-vote, although a majority has: see the last law above.
+    /// The first node that must still grant its pre-vote, although a majority has: see the last invariant above.
     fn missing_founder(&self, votes: &BTreeMap<NodeId, bool>) -> Option<NodeId> {
         let awaits_all = self.now < WITNESS_TIMEOUTS * u64::from(self.config.election_ticks_max);
         let is_needed = |node| awaits_all || self.membership().contains(node) || self.objectors.contains(&node);
@@ -110,7 +110,7 @@ impl Raft {
         self.report_missing_founder();
         self.role = Role::PreCandidate { votes: BTreeMap::from([(self.id(), true)]) };
         self.node.receiving = None;
-        self.node.leader_heard_at = None;
+        self.node.last_leader_contact_at = None;
         self.node.restart_election_timer();
         self.node.observe(Observation::Became { role: RoleKind::PreCandidate, cause });
         let (term, last) = (self.term().next(), self.node.log.last());
@@ -199,7 +199,7 @@ impl Raft {
         match self.role {
             Role::Leader(_) => Some(self.id()),
             Role::Follower { leader } => {
-                let heard = self.leader_heard_ticks_ago()?;
+                let heard = self.last_leader_contact_ticks_ago()?;
                 leader.filter(|l| *l != candidate && heard < u64::from(self.node.config.election_ticks_min))
             }
             Role::PreCandidate { .. } | Role::Candidate { .. } => None,

@@ -30,8 +30,8 @@ impl Raft {
     }
 
     pub(crate) fn waits_for_fitter_node(&self) -> bool {
-        let patience = UNFIT_TIMEOUTS * u64::from(self.node.config.election_ticks_max);
-        !self.may_lead(self.id()) && self.leaderless_ticks() < patience
+        let timeout_ticks = UNFIT_TIMEOUTS * u64::from(self.node.config.election_ticks_max);
+        !self.may_lead(self.id()) && self.leaderless_ticks() < timeout_ticks
     }
 }
 

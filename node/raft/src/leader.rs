@@ -66,8 +66,9 @@ impl Leader {
 
     /// Whether this leader has heard a majority, itself included, within the longest election timeout.
     pub(crate) fn hears_majority(&self, node: &Node) -> bool {
-        let is_heard = |progress: &Progress| progress.heard_at().is_some_and(|at| node.is_recent(at));
-        node.membership().majority_of(|voter| voter == node.id() || self.counted(node, voter).is_some_and(is_heard))
+        let is_in_contact = |progress: &Progress| progress.last_contact_at().is_some_and(|at| node.is_recent(at));
+        node.membership()
+            .majority_of(|voter| voter == node.id() || self.counted(node, voter).is_some_and(is_in_contact))
     }
 
     /// The highest value that a majority of voters has reached, where this leader itself has reached `own`.
@@ -98,8 +99,8 @@ impl Leader {
             // transfer.
             self.own_disk.since = now;
             let is_able = |peer: &NodeId, progress: &Progress| {
-                let is_heard = progress.heard_at().is_some_and(|at| node.is_recent(at));
-                self.may_hand_over(node, *peer) && is_heard
+                let is_in_contact = progress.last_contact_at().is_some_and(|at| node.is_recent(at));
+                self.may_hand_over(node, *peer) && is_in_contact
             };
             let able = self.followers.iter().filter(|(peer, progress)| is_able(peer, progress));
             let best = able.max_by_key(|(peer, progress)| (progress.matched(), Reverse(**peer)));

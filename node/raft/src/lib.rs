@@ -47,10 +47,10 @@
 //! | `snapshot` | how a follower gets what was compacted |
 //! | `damage`, `lost_disk` | a disk that lost entries; a member with a new disk |
 //!
-//! # Laws
+//! # Invariants
 //!
 //! Assertions keep them in release builds too: a node that finds one broken stops. No message can bring that about: one
-//! that breaks a law is refused.
+//! that breaks an invariant is refused.
 //!
 //! 1. The term never falls. A vote is never taken back or changed (paper 5.2).
 //! 2. A leader never overwrites or removes entries of its own log (paper 5.3).

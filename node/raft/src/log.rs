@@ -4,12 +4,12 @@
 //! state machine. The memberships that entries hold are also kept in a list, because a membership is in force as soon
 //! as it is appended, and a truncation takes it back.
 //!
-//! Laws:
+//! Invariants:
 //! - entries are contiguous from the start on, and their terms never fall from one to the next;
 //! - `durable` never exceeds the last index, and everything up to it is on disk *as it is here*;
 //! - writes complete in the order in which they were requested.
 //!
-//! The second law needs care because writes are asynchronous (etcd had this bug): a write of index 10 may complete
+//! The second invariant needs care because writes are asynchronous (etcd had this bug): a write of index 10 may complete
 //! after that entry was truncated and replaced by another one, whose own write is still in flight. So each write under
 //! way records up to which index it holds what is in the log, and a truncation lowers that index for all of them.
 

@@ -4,7 +4,7 @@
 //! the member's name. That alone proves nothing: a message from a directory that was lost long ago may arrive late. So
 //! the leader sends the new directory a heartbeat, and believes that it exists only when it answers.
 //!
-//! Laws:
+//! Invariants:
 //! - a new directory replaces the old one only while the old one is silent. If both speak, two processes use one node
 //!   id, and only the operator can help;
 //! - a leader whose process did not run for a while first gives the old directory time to send a message;
@@ -27,7 +27,7 @@ impl NewDirectory {
     }
 
     /// A message came in the member's name. If it is from yet another directory, the leader has to ask that one.
-    fn heard(&mut self, storage: StorageId, body: &Body) {
+    fn record_contact(&mut self, storage: StorageId, body: &Body) {
         if self.storage != storage {
             *self = NewDirectory::new(storage);
         }
@@ -39,13 +39,13 @@ impl NewDirectory {
 
 impl Leader {
     /// A message of this term arrived, from a follower or from a new directory in a member's name.
-    pub(crate) fn heard(&mut self, node: &Node, from: NodeId, storage: StorageId, body: &Body) {
+    pub(crate) fn record_contact(&mut self, node: &Node, from: NodeId, storage: StorageId, body: &Body) {
         let membership = node.membership();
         if membership.contains(from) && !membership.admits(from, storage) {
-            self.new_directories.entry(from).or_insert(NewDirectory::new(storage)).heard(storage, body);
+            self.new_directories.entry(from).or_insert(NewDirectory::new(storage)).record_contact(storage, body);
         } else if let Some(progress) = self.followers.get_mut(&from) {
             self.new_directories.remove(&from);
-            progress.heard(storage, node.log.last().0, node.now);
+            progress.record_contact(storage, node.log.last().0, node.now);
         }
     }
 
@@ -70,8 +70,9 @@ impl Leader {
     pub(crate) fn with_replaced_disk(&self, node: &Node) -> Option<Membership> {
         let membership = node.membership();
         let is_silent = |peer: &NodeId| {
-            let heard_at = self.followers.get(peer).and_then(Progress::heard_at).unwrap_or(self.elected_at);
-            node.now >= self.grace_until && !node.is_recent(heard_at)
+            let last_contact_at =
+                self.followers.get(peer).and_then(Progress::last_contact_at).unwrap_or(self.elected_at);
+            node.now >= self.grace_until && !node.is_recent(last_contact_at)
         };
         let is_replaced = |peer: NodeId, directory: &NewDirectory| {
             let is_new = membership.contains(peer) && !membership.admits(peer, directory.storage);

@@ -11,7 +11,7 @@
 //! Each member is bound to its data directory: messages from another directory under the same node id do not count. A
 //! node that lost its disk therefore takes no part until the leader has added it again as a learner.
 //!
-//! Laws:
+//! Invariants:
 //! - there is at least one voter;
 //! - no node is both voter and learner, except one that is changing from voter to learner: it still votes with
 //!   `outgoing`;
@@ -105,9 +105,9 @@ impl Membership {
         holds(&self.voters) && (!self.is_joint() || holds(&self.outgoing))
     }
 
-    /// Whether there is a majority without any one voter, which could refill that voter if it lost its data.
+    /// Whether there is a majority without any one voter, which could resync that voter if it lost its data.
     #[must_use]
-    pub fn can_refill(&self) -> bool {
+    pub fn can_resync(&self) -> bool {
         self.voters.iter().all(|voter| self.majority_of(|node| node != *voter))
     }
 
@@ -171,8 +171,8 @@ mod tests {
     const NODES: u64 = 5;
 
     #[test]
-    fn it_takes_three_voters_to_refill_one() {
-        assert_eq!([1, 2, 3].map(|count| Membership::of((1..=count).map(NodeId)).can_refill()), [false, false, true]);
+    fn it_takes_three_voters_to_resync_one() {
+        assert_eq!([1, 2, 3].map(|count| Membership::of((1..=count).map(NodeId)).can_resync()), [false, false, true]);
     }
 
     fn set(of: impl Strategy<Value = usize>) -> impl Strategy<Value = BTreeSet<NodeId>> {

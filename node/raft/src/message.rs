@@ -1,6 +1,6 @@
 //! The messages that nodes send to each other.
 //!
-//! Laws:
+//! Invariants:
 //! - an envelope's `term` is the sender's term, except in a request for a pre-vote: there it is the term in which the
 //!   sender would campaign, and which it has not entered;
 //! - `id` counts the messages that a node has sent since its process started; observations on both sides name it.
@@ -21,7 +21,7 @@ pub struct Envelope {
     pub to: NodeId,
     /// The origin of the sender's log.
     pub origin: Origin,
-    /// The sender's term, see the first law above.
+    /// The sender's term, see the first invariant above.
     pub term: Term,
     /// The message itself.
     pub body: Body,

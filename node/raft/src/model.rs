@@ -3,8 +3,8 @@
 //!
 //! A state consists of all nodes, each with its disk and the writes and messages that wait for it, and of the messages
 //! on their way. From each state, everything that can happen next is tried: a message arrives, a write completes, an
-//! election timer expires, a node crashes, a command or a change is proposed. After each step the laws are checked
-//! (`laws`), some of them against the whole history.
+//! election timer expires, a node crashes, a command or a change is proposed. After each step the invariants are checked
+//! (`invariants`), some of them against the whole history.
 //!
 //! # What is left out
 //!
@@ -26,7 +26,7 @@
 
 mod bounds;
 mod host;
-mod laws;
+mod invariants;
 mod world;
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
@@ -34,7 +34,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model};
 use self::bounds::{Bounds, Prelude, Reached, Times};
 use crate::{Learner, Membership, NodeId};
 
-pub(crate) use self::laws::always_meet;
+pub(crate) use self::invariants::always_meet;
 
 fn explore(bounds: Bounds) {
     let what = format!("{}: timeouts {:?}, {:?}", bounds.name, bounds.timeouts, bounds.at_most);
@@ -48,15 +48,15 @@ fn explore(bounds: Bounds) {
         checker.max_depth(),
         began.elapsed().as_secs_f32(),
     );
-    for law in checker.model().properties() {
-        let found = checker.discovery(law.name);
-        match law.expectation {
-            Expectation::Sometimes => assert!(found.is_some(), "never: {}", law.name),
+    for invariant in checker.model().properties() {
+        let found = checker.discovery(invariant.name);
+        match invariant.expectation {
+            Expectation::Sometimes => assert!(found.is_some(), "never: {}", invariant.name),
             Expectation::Always | Expectation::Eventually => {
                 if let Some(path) = found {
                     let broken = path.last_state().broken;
                     path.into_actions().iter().for_each(|action| println!("  {action:?}"));
-                    panic!("not always: {} ({broken:?})", law.name);
+                    panic!("not always: {} ({broken:?})", invariant.name);
                 }
             }
         }
@@ -162,7 +162,7 @@ fn a_voter_is_replaced() {
 /// From three voters to two, which share one: without a joint membership, each side could decide alone.
 #[test]
 #[ignore = "takes minutes"]
-fn most_voters_are_replaced() {
+fn a_majority_of_voters_is_replaced() {
     let at_most = Times { changes: 1, proposals: 1, ..Times::default() };
     let changes = vec![bound(nodes([1, 4]).into_iter())];
     let reached = vec![Reached::SecondLeader, Reached::Command];
@@ -191,7 +191,7 @@ fn a_learner_is_promoted() {
 #[test]
 fn a_disk_is_damaged() {
     let at_most = Times { damages: 1, proposals: 1, ..Times::default() };
-    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Refill];
+    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Resync];
     let (timeouts, may_crash) = (vec![nodes([2])], nodes([3]));
     explore(Bounds { name: "damage", at_most, timeouts, may_crash, batch_entries_max: 1, reached, ..with_leader() });
 }
@@ -199,7 +199,7 @@ fn a_disk_is_damaged() {
 #[test]
 fn a_node_that_has_lost_its_state_votes() {
     let at_most = Times { state_losses: 1, proposals: 1, ..Times::default() };
-    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Refill];
+    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Resync];
     let (timeouts, may_crash) = (vec![nodes([2, 3])], nodes([1, 3]));
     explore(Bounds { name: "lost state", at_most, timeouts, may_crash, reached, ..with_leader() });
 }
@@ -208,7 +208,7 @@ fn a_node_that_has_lost_its_state_votes() {
 fn a_node_drops_its_state_for_a_snapshot_that_was_committed_without_it() {
     let at_most =
         Times { allowed_drops: 2, proposals: 1, compactions: 1, losses: 1, broken_links: 1, ..Times::default() };
-    let reached = vec![Reached::Drop, Reached::Refill];
+    let reached = vec![Reached::Drop, Reached::Resync];
     explore(Bounds { name: "dropped state", at_most, reached, ..with_leader() });
 }
 
@@ -276,6 +276,6 @@ fn far_with_slow_disks() {
 fn far_with_damage() {
     let at_most = Times { proposals: 1, damages: 1, crashes: 1, ..Times::default() };
     let (timeouts, may_crash) = (vec![nodes([2]), nodes([1])], nodes([3]));
-    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Refill];
+    let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Resync];
     explore(Bounds { name: "far: damage", at_most, timeouts, may_crash, reached, ..with_leader() });
 }

@@ -30,7 +30,7 @@ pub(crate) struct Node {
     pub(crate) agreed: Index,
     pub(crate) election_timer: ElectionTimer,
     /// When this node last heard the leader of its term; `None` if it has not, or may not rely on it any more.
-    pub(crate) leader_heard_at: Option<u64>,
+    pub(crate) last_leader_contact_at: Option<u64>,
     /// When there was the last sign of any leader. An unfit node waits from then before it campaigns.
     pub(crate) leader_seen_at: u64,
     pub(crate) transfer: Option<Transfer>,
@@ -112,7 +112,7 @@ impl Node {
             unfit: BTreeSet::new(),
             agreed: Index(0),
             election_timer: ElectionTimer::new(config.seed),
-            leader_heard_at: None,
+            last_leader_contact_at: None,
             leader_seen_at: 0,
             transfer: None,
             lets_others_campaign: false,
@@ -169,7 +169,7 @@ impl Node {
         assert!(term > self.hard.term, "the term would fall from {} to {term}", self.hard.term);
         (self.hard.term, self.hard.voted_for) = (term, vote);
         self.agreed = Index(0);
-        self.leader_heard_at = None;
+        self.last_leader_contact_at = None;
         self.observe(Observation::TermRaised { cause });
     }
 
@@ -287,7 +287,7 @@ impl Node {
         self.messages_sent = 0;
         (self.now, self.leader_seen_at) = (0, 0);
         self.election_timer.forget_age(self.config.seed);
-        self.leader_heard_at = self.leader_heard_at.filter(|_| is_following).map(|_| 0);
+        self.last_leader_contact_at = self.last_leader_contact_at.filter(|_| is_following).map(|_| 0);
         if let Some(transfer) = &mut self.transfer {
             transfer.since = 0;
         }

@@ -89,7 +89,7 @@ pub enum Observation {
         until: Index,
     },
     /// The lost entries are restored: the node votes again.
-    Refilled {
+    Resynced {
         /// The log equals the leader's up to this index.
         index: Index,
     },

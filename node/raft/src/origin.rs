@@ -6,7 +6,7 @@
 //! A group that has lost its majority can be continued from one replica, as a new *generation*. Its log begins at a higher
 //! index and term than any earlier one, so the other replicas get it as a snapshot.
 //!
-//! Laws:
+//! Invariants:
 //! - replicas of one generation with different origins take nothing from each other. One halts and keeps its data: the
 //!   second founding, or the earlier of two recoveries, which the operator has taken for lost;
 //! - a replica that knows of a later generation neither leads nor campaigns, and follows only a leader of that generation.

@@ -10,7 +10,7 @@
 //! again. A chunk that was sent more than once gives no measurement, because its answer may belong to either copy
 //! (Karn's algorithm).
 //!
-//! Laws:
+//! Invariants:
 //! - `matched < next`, and `matched` never falls while the leader leads: a late rejection cannot undo what the follower
 //!   once had on disk. Exceptions are a follower that reports a damaged disk and one that speaks from another data
 //!   directory; neither counts towards a majority before it has caught up again;
@@ -60,12 +60,12 @@ enum Mode {
         /// The unanswered offer or chunk was sent before.
         is_repeated: bool,
         /// Ticks that a chunk may take, if that is more than any other answer may take.
-        patience: u64,
+        timeout_ticks: u64,
     },
 }
 
 /// A chunk may take this many times as long as any other answer. A slower link is treated as broken.
-const PATIENCE_MAX: u64 = 100;
+const TIMEOUT_FACTOR_MAX: u64 = 100;
 
 /// Limits of the unanswered batches to one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -90,7 +90,7 @@ pub(crate) struct Progress {
     pub(crate) last_archived: Index,
     /// When the leader last received a message of the follower; at first, when the leader was elected. `None` after the
     /// leader's process did not run for a while.
-    heard_at: Option<u64>,
+    last_contact_at: Option<u64>,
     /// The data directory that the follower speaks from; `None` before its first message.
     storage: Option<StorageId>,
     /// The follower's disk has lost entries that it acknowledged.
@@ -116,7 +116,7 @@ impl Progress {
             matched: Index(0),
             next: last.next(),
             last_archived: Index(0),
-            heard_at: Some(now),
+            last_contact_at: Some(now),
             storage: None,
             damaged: false,
             wanted_snapshot: None,
@@ -135,21 +135,21 @@ impl Progress {
     }
 
     /// The follower sent a message from this data directory. Nothing is known of what a new directory holds.
-    pub(crate) fn heard(&mut self, storage: StorageId, last: Index, now: u64) {
+    pub(crate) fn record_contact(&mut self, storage: StorageId, last: Index, now: u64) {
         if self.storage.is_some_and(|known| known != storage) {
             *self = Progress { removed_until: self.removed_until, ..Progress::new(last, now) };
         }
         self.storage = Some(storage);
-        self.heard_at = Some(now);
+        self.last_contact_at = Some(now);
     }
 
     /// The last message of the follower is too old to show that it is alive.
-    pub(crate) fn unheard(&mut self) {
-        self.heard_at = None;
+    pub(crate) fn forget_contact(&mut self) {
+        self.last_contact_at = None;
     }
 
-    pub(crate) fn heard_at(&self) -> Option<u64> {
-        self.heard_at
+    pub(crate) fn last_contact_at(&self) -> Option<u64> {
+        self.last_contact_at
     }
 
     pub(crate) fn storage(&self) -> Option<StorageId> {
@@ -275,7 +275,7 @@ impl Progress {
                 false
             }
             Mode::Probing { .. } | Mode::Replicating { .. } => {
-                self.mode = Mode::Snapshot { asked_at: Some(now), offset: 0, is_repeated: false, patience: 0 };
+                self.mode = Mode::Snapshot { asked_at: Some(now), offset: 0, is_repeated: false, timeout_ticks: 0 };
                 true
             }
         }
@@ -283,9 +283,9 @@ impl Progress {
 
     /// The follower asked for the chunk at an offset, which is being sent.
     pub(crate) fn sent_chunk(&mut self, at: u64, now: u64) {
-        if let Mode::Snapshot { asked_at, offset, is_repeated, patience } = &mut self.mode {
+        if let Mode::Snapshot { asked_at, offset, is_repeated, timeout_ticks } = &mut self.mode {
             if let Some(since) = asked_at.filter(|_| at > *offset && !*is_repeated) {
-                *patience = 2 * (now - since);
+                *timeout_ticks = 2 * (now - since);
             }
             *is_repeated &= at == *offset;
             *asked_at = Some(now);
@@ -354,11 +354,11 @@ impl Progress {
     /// again.
     pub(crate) fn is_overdue(&mut self, now: u64, limit: u64) -> bool {
         let Some(waited) = self.unanswered_since().map(|at| now - at) else { return false };
-        let Mode::Snapshot { patience, .. } = &mut self.mode else { return waited >= limit };
-        let allowed = (*patience).clamp(limit, PATIENCE_MAX * limit);
+        let Mode::Snapshot { timeout_ticks, .. } = &mut self.mode else { return waited >= limit };
+        let allowed = (*timeout_ticks).clamp(limit, TIMEOUT_FACTOR_MAX * limit);
         let is_overdue = waited >= allowed;
         if is_overdue {
-            *patience = 2 * allowed;
+            *timeout_ticks = 2 * allowed;
         }
         is_overdue
     }
@@ -393,14 +393,14 @@ impl Progress {
 impl Progress {
     /// For the model: sets all times to now.
     pub(crate) fn forget_age(&mut self, removed_until: u64) {
-        self.heard_at = self.heard_at.map(|_| 0);
+        self.last_contact_at = self.last_contact_at.map(|_| 0);
         self.removed_until = self.removed_until.map(|_| removed_until);
         if let Some(round) = &mut self.round {
             round.since = 0;
         }
         match &mut self.mode {
             Mode::Probing { asked_at } => *asked_at = asked_at.map(|_| 0),
-            Mode::Snapshot { asked_at, patience, .. } => (*asked_at, *patience) = (asked_at.map(|_| 0), 0),
+            Mode::Snapshot { asked_at, timeout_ticks, .. } => (*asked_at, *timeout_ticks) = (asked_at.map(|_| 0), 0),
             Mode::Replicating { window, .. } => window.iter_mut().for_each(|batch| batch.sent_at = 0),
         }
     }

@@ -43,7 +43,7 @@ impl Raft {
     /// A node that has just started: a follower that knows no leader.
     ///
     /// # Panics
-    /// If the configuration is invalid, or the state found on disk breaks a law of the log.
+    /// If the configuration is invalid, or the state found on disk breaks an invariant of the log.
     #[must_use]
     pub fn new(config: Config, found: Restart) -> Raft {
         Raft { node: Node::new(config, found), role: Role::Follower { leader: None } }
@@ -90,7 +90,7 @@ impl Raft {
         let is_outdated = term < self.node.term();
         let leader = match &mut self.role {
             Role::Leader(leader) if term == self.node.term() => {
-                leader.heard(&self.node, from, storage, &body);
+                leader.record_contact(&self.node, from, storage, &body);
                 leader.has_follower(from, storage).then_some(leader)
             }
             Role::Leader(_) | Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
@@ -208,7 +208,7 @@ impl Raft {
         self.link_lost(peer);
         let led = matches!(&self.role, Role::Follower { leader: Some(leader) } if *leader == peer);
         if led && !self.node.config.always_wait {
-            (self.node.leader_heard_at, self.node.leader_seen_at) = (None, self.node.now);
+            (self.node.last_leader_contact_at, self.node.leader_seen_at) = (None, self.node.now);
             let min = self.node.config.heartbeat_ticks + 1;
             let max = min.max(self.node.config.election_ticks_min / 2);
             self.node.election_timer.shorten(self.node.now, (min, max));
@@ -218,9 +218,9 @@ impl Raft {
     /// This process did not run, and did not tick, for longer than an election timeout. What it heard before does
     /// not show that any other node is alive.
     pub fn slept(&mut self) {
-        self.node.leader_heard_at = None;
+        self.node.last_leader_contact_at = None;
         if let Role::Leader(leader) = &mut self.role {
-            leader.followers.values_mut().for_each(Progress::unheard);
+            leader.followers.values_mut().for_each(Progress::forget_contact);
             leader.grace_until = self.node.now + u64::from(self.node.config.election_ticks_max);
         }
     }
@@ -277,7 +277,7 @@ impl Raft {
             self.node.end_transfer_to(leader);
             self.node.note_objector(leader);
         }
-        (self.node.leader_heard_at, self.node.leader_seen_at) = (Some(self.node.now), self.node.now);
+        (self.node.last_leader_contact_at, self.node.leader_seen_at) = (Some(self.node.now), self.node.now);
         self.node.restart_election_timer();
         &mut self.node
     }

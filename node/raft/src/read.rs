@@ -4,7 +4,7 @@
 //! read may be answered as soon as the state machine has applied that index. One round confirms every read that came
 //! before it. Clocks play no part.
 //!
-//! Laws:
+//! Invariants:
 //! - the leader creates tokens and rounds, and they only grow within its term: an answer to an earlier round confirms nothing (etcd had
 //!   a stale read in 2025 because a token was used twice);
 //! - a read waits until the leader has committed an entry of its own term: before that, its commit index may be behind;

@@ -1,6 +1,6 @@
 //! Changes of the membership, on request and by the leader itself.
 //!
-//! Laws:
+//! Invariants:
 //! - there is one change at a time: none begins while the one before is not committed or is joint (thesis 4.1);
 //! - no change begins before an entry of the leader's own term is committed. Otherwise two leaders that start from the
 //!   same membership could create two majorities that share no node (Ongaro's correction of 2015);

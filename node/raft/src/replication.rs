@@ -4,7 +4,7 @@
 //! has the entry before them, and otherwise answers where the logs may still agree, going back a whole term at a time.
 //! An entry of the leader's own term that a majority has on disk is committed, and so is everything before it.
 //!
-//! Laws:
+//! Invariants:
 //! - a follower truncates its log only at a real conflict (same index, other term), so that an append that arrives late
 //!   or twice removes nothing;
 //! - a follower's commit index never passes the entries that an append or an entry of this term has shown to equal

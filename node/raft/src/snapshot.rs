@@ -16,7 +16,7 @@
 //! restart of the follower costs none that was stored. The driver sends chunks over a connection of their own, so that
 //! they do not delay heartbeats.
 //!
-//! Laws:
+//! Invariants:
 //! - a snapshot below the commit index is never installed: it would undo committed entries;
 //! - no entry is appended while a snapshot is being installed;
 //! - the stored chunks belong to one snapshot, in order and without gaps.

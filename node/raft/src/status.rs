@@ -17,7 +17,7 @@ pub struct PeerView {
     /// The number of unanswered batches.
     pub in_flight: usize,
     /// Ticks since the last message of the follower; `None` if the leader's process was stopped since.
-    pub heard_ticks_ago: Option<u64>,
+    pub last_contact_ticks_ago: Option<u64>,
     /// The follower's disk has lost entries, and the leader is sending them again.
     pub damaged: bool,
     /// Entries cannot bring the follower further.
@@ -110,7 +110,7 @@ impl Raft {
         match &self.role {
             Role::Leader(leader) => leader.hears_majority(&self.node),
             Role::Follower { leader } => {
-                leader.is_some() && self.node.leader_heard_at.is_some_and(|at| self.node.is_recent(at))
+                leader.is_some() && self.node.last_leader_contact_at.is_some_and(|at| self.node.is_recent(at))
             }
             Role::PreCandidate { .. } | Role::Candidate { .. } => false,
         }
@@ -125,8 +125,8 @@ impl Raft {
 
     /// Ticks since this follower heard the leader of its term.
     #[must_use]
-    pub fn leader_heard_ticks_ago(&self) -> Option<u64> {
-        self.node.leader_heard_at.map(|at| self.node.now - at)
+    pub fn last_leader_contact_ticks_ago(&self) -> Option<u64> {
+        self.node.last_leader_contact_at.map(|at| self.node.now - at)
     }
 
     /// Ticks since the last sign of a leader: a message of it, the news that its process is gone, or that this node led.
@@ -150,7 +150,7 @@ impl Raft {
             next: progress.next(),
             sending: progress.sending(),
             in_flight: progress.in_flight(),
-            heard_ticks_ago: progress.heard_at().map(|at| self.node.now - at),
+            last_contact_ticks_ago: progress.last_contact_at().map(|at| self.node.now - at),
             damaged: progress.is_damaged(),
             needs_snapshot: self.node.needs_snapshot(progress),
             snapshot_offset: progress.snapshot_offset(),

@@ -4,7 +4,7 @@
 //! once. If the target does not lead within the shortest election timeout, the transfer has failed and the leader
 //! accepts proposals again. A leader behind a slow link skips the wait, see [`Raft::hurry_transfer`].
 //!
-//! Laws:
+//! Invariants:
 //! - there is one transfer at a time, and every transfer ends with an outcome;
 //! - a node campaigns on request only in the term and by the leader of the request: a request that arrives in a later
 //!   term is ignored. A request that arrives late in its own term, after the transfer has failed, is obeyed, because

@@ -36,9 +36,9 @@ pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
         return Vec::new();
     }
     let of_locks = places(keys).unwrap_or_default();
-    let most = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + of_locks.len() };
+    let maximum = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + of_locks.len() };
     let others = keys.all_from(search_from.unwrap_or_default()).take(LOOKED_AT_MAX).filter_map(|(_, key)| key);
-    let absent = others.take(most).chain(of_locks.iter().take(ROWS_MAX).map(|place| &place.key));
+    let absent = others.take(maximum).chain(of_locks.iter().take(ROWS_MAX).map(|place| &place.key));
     let (mut found, mut bytes) = (Vec::new(), 0);
     for key in absent.filter(|key| key.is_absent()) {
         if bytes < READ_BYTES_MAX {
@@ -215,8 +215,8 @@ fn describe_span(key: &Bytes, end: &Bytes) -> String {
     }
 }
 
-fn excerpt(bytes: &[u8], most: usize) -> String {
-    if bytes.len() > most { escaped(&bytes[..most]) + "~" } else { escaped(bytes) }
+fn excerpt(bytes: &[u8], maximum: usize) -> String {
+    if bytes.len() > maximum { escaped(&bytes[..maximum]) + "~" } else { escaped(bytes) }
 }
 
 #[cfg(test)]

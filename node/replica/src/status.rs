@@ -226,7 +226,7 @@ pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> V
 }
 
 /// Whether a replica is empty or damaged, or waits for its vote. A rolling update must not stop the next node meanwhile.
-pub fn is_refilling(raft: &Raft) -> bool {
+pub fn is_resyncing(raft: &Raft) -> bool {
     let membership = raft.membership();
     !raft.is_whole()
         || raft.log().last().0 == Index(0)

@@ -1,6 +1,6 @@
 //! Lessons: scenarios that also have texts, questions and places to look at, in steps.
 //!
-//! Law: a lesson is a valid scenario. Its parts are for its reader, and change nothing in the cluster.
+//! Invariant: a lesson is a valid scenario. Its parts are for its reader, and change nothing in the cluster.
 
 use std::time::Duration;
 

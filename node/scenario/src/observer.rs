@@ -52,8 +52,8 @@ pub struct NodeView {
 /// The end of an observed run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
-    /// No law was broken, and every expectation held.
+    /// No invariant was broken, and every expectation held.
     pub ok: bool,
-    /// A description; it names the broken law, if there is one.
+    /// A description; it names the broken invariant, if there is one.
     pub message: String,
 }

@@ -410,12 +410,12 @@ fn percent(word: &str) -> Result<u8, String> {
 }
 
 fn delay(word: &str) -> Result<Statement, String> {
-    let (least, most) = word.split_once("..").unwrap_or((word, word));
-    let (least, most) = (duration_us(least)?, duration_us(most)?);
-    if least > most {
+    let (minimum, maximum) = word.split_once("..").unwrap_or((word, word));
+    let (minimum, maximum) = (duration_us(minimum)?, duration_us(maximum)?);
+    if minimum > maximum {
         return Err(format!("expected the smaller delay first, got {word:?}"));
     }
-    Ok(Statement::Network(Condition::Delay(least, most)))
+    Ok(Statement::Network(Condition::Delay(minimum, maximum)))
 }
 
 fn ahead_ms(word: &str) -> Result<i64, String> {

@@ -93,8 +93,8 @@ impl<W: World> Player<W> {
             Statement::Expect(expect) => {
                 expect::check(&mut self.world, &self.programs, expect).map(|()| Vec::new()).map_err(Stop::Unexpected)
             }
-            Statement::Until(expect, within_us) => {
-                let (lines, found) = self.until(expect, *within_us)?;
+            Statement::Until(expect, timeout_us) => {
+                let (lines, found) = self.until(expect, *timeout_us)?;
                 let answered_us = match expect {
                     Expect::Client(client, _) => self.world.answered_us(*client),
                     _ => None,
@@ -124,8 +124,8 @@ impl<W: World> Player<W> {
     }
 
     /// Waits until something is so. Returns the events, and what was found instead if it was not so in time.
-    fn until(&mut self, expect: &Expect, within_us: u64) -> Result<(Vec<String>, Result<(), String>), Stop> {
-        let (until_us, mut lines) = (self.world.now_us() + within_us, Vec::new());
+    fn until(&mut self, expect: &Expect, timeout_us: u64) -> Result<(Vec<String>, Result<(), String>), Stop> {
+        let (until_us, mut lines) = (self.world.now_us() + timeout_us, Vec::new());
         loop {
             let found = expect::check(&mut self.world, &self.programs, expect);
             if found.is_ok() || self.world.now_us() >= until_us {

@@ -4,7 +4,7 @@
 
 use crate::{action::ActionKind, words};
 
-const PROGRAM: &str = "raftdeck";
+const BINARY: &str = "raftdeck";
 
 const VERBS: [(&str, ActionKind); 10] = [
     ("kill", ActionKind::Kill),
@@ -30,7 +30,7 @@ impl ShellLine {
     /// Parses a line, with or without the name of the program.
     pub(crate) fn parse(text: &str) -> Result<ShellLine, String> {
         let mut words = shlex::split(text).ok_or("a quote is not closed")?;
-        if words.first().is_some_and(|first| first == PROGRAM) {
+        if words.first().is_some_and(|first| first == BINARY) {
             words.remove(0);
         }
         let verb = words.first().map_or("", String::as_str);
@@ -75,7 +75,7 @@ impl ShellLine {
 pub(crate) fn is_meant(words: &[&str]) -> bool {
     let has_form_of_shell = |word: &&str| word.starts_with("--") || word.contains(',') || *word == "leader";
     match words {
-        [PROGRAM | "kill" | "restart" | "link" | "freeze" | "heal", ..] => true,
+        [BINARY | "kill" | "restart" | "link" | "freeze" | "heal", ..] => true,
         ["submit", first, ..] => words::node(first).is_err(),
         ["cut", sides @ ..] if sides.concat().matches('/').count() > usize::from(sides.contains(&"/")) => true,
         ["cut" | "disk" | "clock" | "timeout", rest @ ..] => rest.iter().any(has_form_of_shell),

@@ -26,7 +26,7 @@ pub struct Answer {
 /// Why a command stops a scenario.
 #[derive(Debug, Error)]
 pub enum Stop {
-    /// The simulator has seen a law break.
+    /// The simulator has seen an invariant break.
     #[error("{0}")]
     Violation(String),
     #[error("{0}")]
@@ -52,7 +52,7 @@ pub trait World {
     /// Lets time pass until something happens, at most until this time. Returns the events.
     ///
     /// # Errors
-    /// The cluster broke a law.
+    /// The cluster broke an invariant.
     fn pass(&mut self, until_us: u64) -> Result<Vec<String>, Stop>;
 
     /// The time since the start.

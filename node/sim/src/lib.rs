@@ -5,11 +5,11 @@
 //! a drive in memory. A write completes when its time has come, or partly or not at all if the node crashes before. The
 //! same seed gives the same run, event for event.
 //!
-//! From the bottom up: `disk` is the drive under SQLite, and `cluster` has the nodes, the network and the laws that hold after each
+//! From the bottom up: `disk` is the drive under SQLite, and `cluster` has the nodes, the network and the invariants that hold after each
 //! event. `load` is what clients do, and `faults` what goes wrong. `groups` joins several clusters to one with several Raft groups.
 //! `seeds` and `scenarios` run all that, and `show` does so for an observer.
 //!
-//! That the simulator notices a broken law is proven with deliberate bugs (`mutants.toml` beside this crate):
+//! That the simulator notices a broken invariant is proven with deliberate bugs (`mutants.toml` beside this crate):
 //! `cargo run --example mutants`.
 
 mod cluster;

@@ -52,7 +52,7 @@ pub struct Outcome {
     pub seed: u64,
     /// What happened.
     pub counts: Counts,
-    /// The broken law, if any.
+    /// The broken invariant, if any.
     pub violation: Option<Violation>,
     /// The transcript, if [`SwarmOptions::transcript`] is set.
     pub transcript: Vec<String>,
@@ -73,7 +73,7 @@ pub(crate) fn reached(what: &Observation) -> Option<&'static str> {
         Observation::Sending { how: Sending::Snapshot, .. } => Some("snapshot-offered"),
         Observation::SnapshotInstalled { .. } => Some("snapshot-installed"),
         Observation::Damaged { .. } => Some("damaged"),
-        Observation::Refilled { .. } => Some("refilled"),
+        Observation::Resynced { .. } => Some("refilled"),
         Observation::MessageRefused { .. } => Some("refused"),
         Observation::FounderMissing { .. } => Some("founder-missing"),
         Observation::Became { .. }

@@ -1,7 +1,7 @@
 //! Runs a scenario or a seed for an observer, such as the console.
 //!
 //! The run waits for the observer to take each frame. A failed assertion of the simulated code is reported like a
-//! broken law.
+//! broken invariant.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -27,7 +27,7 @@ pub fn show_scenario(scenario: &Scenario, seed: u64, observer: &Observer) -> Opt
     let run = || perform(scenario, seed, Some(observer), |_, _, _| {});
     Some(match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(())) => {
-            Ending { ok: true, message: format!("the scenario is over: {}", laws_and_expectations(scenario)) }
+            Ending { ok: true, message: format!("the scenario is over: {}", invariants_and_expectations(scenario)) }
         }
         Ok(Err(error @ (PlayError::Unexpected { .. } | PlayError::Violation { .. } | PlayError::Parse(_)))) => {
             Ending { ok: false, message: error.to_string() }
@@ -50,7 +50,7 @@ pub fn show_seed(seed: u64, options: &SwarmOptions, observer: &Observer) -> Opti
                     message: format!("the seed is over: no invariant was broken, and none of {jobs} jobs was lost"),
                 }
             }
-            Some(law) => Ending { ok: false, message: law.to_string() },
+            Some(violation) => Ending { ok: false, message: violation.to_string() },
         },
         Err(panic) if panic.is::<ObserverLeft>() => return None,
         Err(panic) => Ending { ok: false, message: Violation::of_panic(&*panic).to_string() },
@@ -58,7 +58,7 @@ pub fn show_seed(seed: u64, options: &SwarmOptions, observer: &Observer) -> Opti
 }
 
 /// Says how many expectations a successful run has met.
-fn laws_and_expectations(scenario: &Scenario) -> String {
+fn invariants_and_expectations(scenario: &Scenario) -> String {
     match scenario
         .lines
         .iter()

@@ -1,4 +1,4 @@
-//! The laws that a cluster must keep, each named by what breaks it.
+//! The invariants that a cluster must keep, each named by what breaks it.
 
 use std::any::Any;
 
@@ -7,7 +7,7 @@ use raftdeck_raft::{Index, MessageRefusal, NodeId, Term};
 use raftdeck_scenario::world::Stop;
 use thiserror::Error;
 
-/// A law that was broken, with the evidence.
+/// An invariant that was broken, with the evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Violation {
     /// Paper, figure 3: election safety.
@@ -109,15 +109,15 @@ pub enum Violation {
     /// A lease, an attempt, a registration or a session ended before its time had passed.
     #[error("{what} has ended on {node} at least {early_ms} ms before its time")]
     EndedEarly { what: String, node: NodeId, early_ms: u64 },
-    /// One of the laws in `load/features.rs`.
-    #[error("the invariant \"{law}\" is broken: {evidence}")]
-    Feature { law: &'static str, evidence: String },
+    /// One of the invariants in `load/features.rs`.
+    #[error("the invariant \"{invariant}\" is broken: {evidence}")]
+    Feature { invariant: &'static str, evidence: String },
     /// A time of a schedule is neither in its history nor missed.
     #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },
-    /// One of the nine laws in `watchers/laws.rs`.
-    #[error("a watch at revision {revision} broke the invariant \"{law}\": {evidence}")]
-    Watch { law: &'static str, revision: i64, evidence: String },
+    /// One of the nine invariants in `watchers/invariants.rs`.
+    #[error("a watch at revision {revision} broke the invariant \"{invariant}\": {evidence}")]
+    Watch { invariant: &'static str, revision: i64, evidence: String },
     /// A reply or a node shows other keys than the whole operations of the log have left.
     #[error("the keys at revision {revision} are wrong: {evidence}")]
     Keys { revision: i64, evidence: String },

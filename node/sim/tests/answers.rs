@@ -3,7 +3,7 @@
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::{Config, GroupId, Index, Membership, NodeId, Restart, RoleKind, StorageId};
 use raftdeck_replica::{
-    group::{Effects, Input, Machine, Refused, Replica, Retention, Ticket},
+    group::{Effects, Input, LogCompaction, Machine, Refused, Replica, Ticket},
     status::{BusiestQueues, replica_status},
 };
 use raftdeck_scenario::messages::Traffic;
@@ -14,7 +14,7 @@ const READS_MAX: usize = 3;
 fn replica(id: u64) -> Replica {
     let usual = Config::new(NodeId(id), StorageId(id.into()), Membership::of([NodeId(1), NodeId(2)]), id);
     let config = Config { reads_max: READS_MAX, ..usual };
-    Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), Retention::default())
+    Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), LogCompaction::default())
 }
 
 /// Executes the effects of one of two replicas, and everything that follows from them.

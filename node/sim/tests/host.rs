@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, RoleKind, StorageId};
 use raftdeck_replica::{
-    group::{Guard, Retention, Ticket},
+    group::{Guard, LogCompaction, Ticket},
     scheduler::{Budget, Pacing, Proposal, Request, Response, Scheduler, Settings},
     storage::{
         self, Files, GroupFiles, Identity, Opened, new_machine,
@@ -17,14 +17,14 @@ use raftdeck_sim::disk::vfs::Drive;
 
 pub(crate) const DISK: DiskSpace = DiskSpace { free_bytes: 1 << 20, limit_bytes: 0 };
 
-pub(crate) fn settings(members: Membership, retention: Retention) -> Settings {
+pub(crate) fn settings(members: Membership, compaction: LogCompaction) -> Settings {
     Settings {
         snapshot_gate: Default::default(),
         group: GroupId::FIRST,
         has_other_groups: false,
         raft: Config::new(NodeId(1), StorageId(1), members, 1),
         tick_ms: 10,
-        retention,
+        compaction,
         config: None,
         guard: Guard::new([], &Default::default()),
         budget: Budget::new(1 << 30, &ClusterFile::default()),
@@ -47,12 +47,12 @@ pub(crate) struct Host {
 impl Host {
     /// The leader of a group with one node, whose state database is behind after any submit.
     pub(crate) fn new(uncommitted_bytes_max: usize) -> Host {
-        Host::with_retention(uncommitted_bytes_max, Retention::default().cold())
+        Host::with_compaction(uncommitted_bytes_max, LogCompaction::default().cold())
     }
 
-    pub(crate) fn with_retention(uncommitted_bytes_max: usize, retention: Retention) -> Host {
+    pub(crate) fn with_compaction(uncommitted_bytes_max: usize, compaction: LogCompaction) -> Host {
         let (node, group, drive) = (NodeId(1), GroupId::FIRST, Drive::new(1));
-        let mut settings = settings(Membership::of([node]), retention);
+        let mut settings = settings(Membership::of([node]), compaction);
         settings.raft.uncommitted_bytes_max = uncommitted_bytes_max;
         let opened = storage::open(&drive, &Identity { cluster_id: "x".into(), node }).unwrap();
         let scheduler = Scheduler::new(settings, Restart::default(), new_machine(group), DISK);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_keys::{Action, AuthChange, Op, Put, Txn};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, RoleKind, StorageId};
-use raftdeck_replica::group::{Input, Machine, Replica, Retention, Ticket};
+use raftdeck_replica::group::{Input, LogCompaction, Machine, Replica, Ticket};
 use raftdeck_sim::{SwarmOptions, run_seed};
 use serde::de::{DeserializeOwned, IntoDeserializer as _, value::Error};
 
@@ -38,7 +38,8 @@ fn seeds_draw_every_operation_on_keys_and_meet_pieces() {
 #[test]
 fn a_replica_applies_about_one_piece_in_a_call() {
     let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
-    let mut replica = Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), Retention::default());
+    let mut replica =
+        Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), LogCompaction::default());
     while replica.raft().role() != RoleKind::Leader {
         let written = replica.handle(0, [Input::Tick]).write;
         let _ = replica.handle(0, written.map(|write| Input::Persisted(write.seq)));

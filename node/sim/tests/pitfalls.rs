@@ -1,14 +1,15 @@
-//! Every scenario, test and law that `docs/design/raft-pitfalls.md` names must exist.
+//! Every scenario, test and invariant that `docs/design/raft-pitfalls.md` names must exist.
 
 use std::{fs, path::Path};
 
 /// The name, if it should exist and does not.
 fn missing(root: &Path, name: &str) -> Option<String> {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let exists = if let Some(law) = name.strip_prefix("Violation::") {
-        let folders = ["cluster", "seeds", "load"].map(|folder| fs::read_dir(root.join("node/sim/src").join(folder)));
-        let files = folders.into_iter().flat_map(Result::unwrap).map(|file| file.unwrap().path());
-        files.flat_map(fs::read_to_string).any(|code| code.contains(&format!("Violation::{law}")))
+    let exists = if let Some(invariant) = name.strip_prefix("Violation::") {
+        let directories =
+            ["cluster", "seeds", "load"].map(|directory| fs::read_dir(root.join("node/sim/src").join(directory)));
+        let files = directories.into_iter().flat_map(Result::unwrap).map(|file| file.unwrap().path());
+        files.flat_map(fs::read_to_string).any(|code| code.contains(&format!("Violation::{invariant}")))
     } else if name.ends_with(".scn") {
         root.join("node/sim/scenarios").join(name).exists()
     } else if let Some((file, test)) = name.split_once("::") {

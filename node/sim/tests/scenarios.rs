@@ -4,8 +4,8 @@ use std::{fs, path::Path};
 
 #[test]
 fn every_scenario_gives_the_transcript_in_its_file() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let mut paths: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+    let mut paths: Vec<_> = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     assert!(paths.len() >= 100, "expected at least 100 scenarios, found {}", paths.len());
     let (mut changed, mut failed) = (Vec::new(), Vec::new());

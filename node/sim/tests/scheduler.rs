@@ -6,7 +6,7 @@ use raftdeck_jobs::{Cancel, Claim, JobId, NewJob, Op, Reply, Submit};
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::{Body, Envelope, GroupId, Index, Membership, NodeId, Origin, ReadRound, Restart, StorageId, Term};
 use raftdeck_replica::{
-    group::{self, Applied, Input, Refused, Retention, Ticket},
+    group::{self, Applied, Input, LogCompaction, Refused, Ticket},
     scheduler::{Answer, Proposal, Request, Scheduler},
     storage::{
         new_machine,
@@ -19,7 +19,7 @@ use crate::host::{DISK, Host, settings};
 
 #[test]
 fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
-    let settings = settings(Membership::of([1, 2, 3].map(NodeId)), Retention::default());
+    let settings = settings(Membership::of([1, 2, 3].map(NodeId)), LogCompaction::default());
     let full = DiskSpace { free_bytes: 0, limit_bytes: 1 << 20 };
     let mut scheduler = Scheduler::new(settings, Restart::default(), new_machine(GroupId::FIRST), full);
     scheduler.hello(NodeId(2), LogFormat::NEWEST, 0);
@@ -56,7 +56,7 @@ fn backpressure_holds_only_new_data_and_drops_callers_that_leave() {
 
 #[test]
 fn submits_wait_for_a_slow_log_until_they_take_too_much_memory() {
-    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     let job = NewJob { handler: "echo".into(), payload: vec![0; 1 << 20].into(), ..NewJob::default() };
     let first_refused = (1..=99).find(|number| {
         let submit = Proposal::of(Op::Submit(Submit::of(vec![job.clone()])));
@@ -155,7 +155,7 @@ fn a_backup_is_given_up_before_the_writes_beside_it_fill_the_disk() {
 
 /// Submits jobs of 1 KB, and cancels each after `in_flight` further ones. Returns the number of jobs in each write.
 fn jobs_of_writes(jobs: u64, in_flight: u64) -> Vec<usize> {
-    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     let mut writes = Vec::new();
     for id in 1..=jobs {
         host.submit(1_000);
@@ -186,7 +186,7 @@ fn jobs_in_flight_are_not_all_written_twice() {
 
 /// Counts the writes of the state in 5 s, at a load so low that only the interval makes them due.
 fn writes_at_low_load(in_flight: u64) -> usize {
-    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     let mut writes = 0;
     for id in 1..=500 {
         host.submit(10);
@@ -211,7 +211,7 @@ fn many_jobs_in_flight_lengthen_the_interval_between_writes() {
 
 /// Submits so many jobs to each queue. Returns how many each claim gets, if all arrive in one round, ask for 8, and wait only 1 ms.
 fn shares(jobs: &[(&str, usize)], claimed_queues: [&str; 4]) -> [usize; 4] {
-    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     for (queue, count) in jobs {
         let job = NewJob { handler: "echo".into(), queue: (*queue).into(), ..NewJob::default() };
         host.ask(Proposal::of(Op::Submit(Submit::of(vec![job; *count]))).into());

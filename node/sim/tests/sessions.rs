@@ -221,8 +221,8 @@ fn submit() -> Op {
 }
 
 /// The answer to a request, which must be the only one in this time.
-fn answer(cluster: &mut Cluster, ticket: Ticket, within_us: u64) -> Applied {
-    cluster.run_for(within_us).unwrap();
+fn answer(cluster: &mut Cluster, ticket: Ticket, timeout_us: u64) -> Applied {
+    cluster.run_for(timeout_us).unwrap();
     let answers = cluster.take_events().into_iter().filter_map(|(_, event)| match event {
         ClusterEvent::Answered(of, answer) if of == ticket => answer,
         ClusterEvent::Answered(..)

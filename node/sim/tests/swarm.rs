@@ -13,7 +13,7 @@ use serde::{
 
 /// One or two seeds of each kind that the ignored tests run: plain, with watches, with an operator, with groups.
 #[test]
-fn a_few_seeds_hold_every_law() {
+fn a_few_seeds_hold_every_invariant() {
     for (seed, seconds, groups) in [(1, 10, 1), (2, 10, 1), (5, 20, 1), (62, 10, 1), (2, 12, 3)] {
         let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, groups, only: None, transcript: false });
         assert_eq!(outcome.violation, None, "raftdeck sim --groups {groups} --seed {seed} --seconds {seconds}");
@@ -57,7 +57,7 @@ fn seeds_make_requests_that_span_groups() {
 
 #[test]
 #[ignore = "75 seeds"]
-fn seeds_hold_every_law() {
+fn seeds_hold_every_invariant() {
     let options = SwarmOptions { seconds: 10, nodes: None, groups: 1, only: None, transcript: false };
     let (mut leaders, mut snapshots_lost) = (0, 0);
     let mut operated = BTreeMap::new();
@@ -124,7 +124,7 @@ fn no_disk_is_damaged_while_a_change_of_the_members_is_half_done() {
 
 #[test]
 #[ignore = "200 simulated seconds"]
-fn watches_hold_their_laws() {
+fn watches_hold_their_invariants() {
     let options = SwarmOptions { seconds: 20, nodes: None, groups: 1, only: None, transcript: false };
     let outcomes: Vec<_> = (5..100).step_by(10).map(|seed| run_seed(seed, &options)).collect();
     for outcome in &outcomes {

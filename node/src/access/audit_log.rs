@@ -36,7 +36,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub struct Audit {
-    folder: PathBuf,
+    directory: PathBuf,
     tasks: SyncSender<Task>,
     numbers: AtomicU64,
 }
@@ -55,12 +55,12 @@ impl Audit {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn open(folder: &Path) -> io::Result<Audit> {
-        open(&path(folder, Trail::Administration))?;
+    pub fn open(directory: &Path) -> io::Result<Audit> {
+        open(&path(directory, Trail::Administration))?;
         let (tasks, waiting) = sync_channel(WAITING_MAX);
-        let audit = Audit { folder: folder.to_owned(), tasks, numbers: AtomicU64::default() };
-        let folder = folder.to_owned();
-        thread::Builder::new().name("audit".into()).spawn(move || write_all(&folder, &waiting))?;
+        let audit = Audit { directory: directory.to_owned(), tasks, numbers: AtomicU64::default() };
+        let directory = directory.to_owned();
+        thread::Builder::new().name("audit".into()).spawn(move || write_all(&directory, &waiting))?;
         Ok(audit)
     }
 
@@ -93,7 +93,7 @@ impl Audit {
     /// # Errors
     /// A file cannot be read.
     pub(crate) fn read(&self, trail: Trail, mut visit: impl FnMut(Observation)) -> io::Result<()> {
-        let path = path(&self.folder, trail);
+        let path = path(&self.directory, trail);
         let mut undecided = HashMap::new();
         for path in [path.with_extension(OLD_EXTENSION), path] {
             let file = match File::open(path) {
@@ -117,8 +117,8 @@ impl Audit {
     }
 }
 
-fn path(folder: &Path, trail: Trail) -> PathBuf {
-    folder.join(match trail {
+fn path(directory: &Path, trail: Trail) -> PathBuf {
+    directory.join(match trail {
         Trail::Administration => audit::FILE,
         Trail::Routine => "audit-routine.jsonl",
         Trail::Applications => "audit-applications.jsonl",
@@ -131,7 +131,7 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(path)
 }
 
-fn write_all(folder: &Path, waiting: &Receiver<Task>) {
+fn write_all(directory: &Path, waiting: &Receiver<Task>) {
     while let Ok(first) = waiting.recv() {
         let tasks = Vec::from_iter(std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)));
         for trail in Trail::ALL {
@@ -140,7 +140,7 @@ fn write_all(folder: &Path, waiting: &Receiver<Task>) {
                 _ => None,
             }));
             if !lines.is_empty()
-                && let Err(error) = append(&path(folder, trail), &lines)
+                && let Err(error) = append(&path(directory, trail), &lines)
             {
                 error!("the audit log cannot be written, and lacks {} lines: {error}", lines.lines().count());
             }
@@ -173,9 +173,9 @@ mod tests {
 
     #[tokio::test]
     async fn an_entry_has_its_last_outcome_and_a_torn_line_costs_no_other() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join(audit::FILE), b"{\"at_ms\":4,\"\xC3").unwrap();
-        let log = Audit::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(audit::FILE), b"{\"at_ms\":4,\"\xC3").unwrap();
+        let log = Audit::open(directory.path()).unwrap();
         for line in [("a", UNKNOWN), ("b", UNKNOWN), ("c", UNKNOWN), ("b", DONE), ("c", WITHDRAWN)] {
             log.record(Trail::Administration, &entry(line));
         }

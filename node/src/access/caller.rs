@@ -304,7 +304,7 @@ impl Caller {
             Denial::InvalidToken if !state.in_touch => {
                 Status::failed_precondition("this node does not know the token, and has no leader")
             }
-            Denial::InvalidToken if state.is_refilling || state.applied == 0 => {
+            Denial::InvalidToken if state.is_resyncing || state.applied == 0 => {
                 Status::failed_precondition("this node does not know the token, and has not caught up")
             }
             denial => self.unless_removed(denied(name, denial)),

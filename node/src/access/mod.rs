@@ -1,6 +1,6 @@
 //! Authentication and authorization: identifies the caller, and checks that it may make the call.
 //!
-//! Laws:
+//! Invariants:
 //! - each call passes `Caller::enter`;
 //! - a call that is not in the table is refused, so a new one is closed until its row names its callers;
 //! - without TLS, every caller may do everything. So a node without TLS listens on loopback addresses, unless its cluster file

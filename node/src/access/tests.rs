@@ -129,7 +129,7 @@ fn an_admin_with_prefixes_has_no_way_to_other_keys() {
 }
 
 #[test]
-fn a_disabled_name_is_refused_also_in_a_certificate_of_another_authority() {
+fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
     let (handle, inbox) = crate::handle::channel();
     let principal = Principal::OfEtcd { name: "app".into(), is_trusted: true };
     let mut caller = Caller::new(principal, None, Some(checks(&[handle]).into()));

@@ -28,19 +28,19 @@ const REWRITE_BYTES_MIN: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct JournalFile {
-    folder: PathBuf,
+    directory: PathBuf,
     /// This is `None` unless all writes since the last rewrite have succeeded.
     open: Option<File>,
     bytes: usize,
 }
 
 impl JournalFile {
-    pub(super) fn new(folder: PathBuf) -> JournalFile {
-        JournalFile { folder, open: None, bytes: 0 }
+    pub(super) fn new(directory: PathBuf) -> JournalFile {
+        JournalFile { directory, open: None, bytes: 0 }
     }
 
     pub(super) fn read(&self) -> io::Result<Vec<u8>> {
-        let file = match File::open(self.folder.join(NAME)) {
+        let file = match File::open(self.directory.join(NAME)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             file => file?,
         };
@@ -54,10 +54,11 @@ impl JournalFile {
     }
 
     pub(super) fn rewrite(&mut self, records: &[Bytes]) -> io::Result<()> {
-        let new = self.folder.join(NEW_NAME);
+        let new = self.directory.join(NEW_NAME);
         self.open = None;
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        let replaced = write(&file, records).and_then(|bytes| fs::rename(&new, self.folder.join(NAME)).map(|()| bytes));
+        let replaced =
+            write(&file, records).and_then(|bytes| fs::rename(&new, self.directory.join(NAME)).map(|()| bytes));
         if replaced.is_err() {
             // A full disk needs the space back.
             let _ = fs::remove_file(&new);

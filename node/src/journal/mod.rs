@@ -48,7 +48,7 @@ pub struct Journal {
 
 impl Journal {
     /// Continues the journal of a data directory. The earlier records appear when they have been read.
-    pub(crate) fn open(folder: PathBuf, started_ms: u64) -> Arc<Journal> {
+    pub(crate) fn open(directory: PathBuf, started_ms: u64) -> Arc<Journal> {
         let (wake_writer, woken) = sync_channel(1);
         let journal = Arc::new(Journal {
             started_ms,
@@ -57,7 +57,7 @@ impl Journal {
             is_loaded: watch::Sender::default(),
         });
         let weak = Arc::downgrade(&journal);
-        let writer = move || persist(&weak, JournalFile::new(folder), &woken);
+        let writer = move || persist(&weak, JournalFile::new(directory), &woken);
         if let Err(error) = thread::Builder::new().name("journal".into()).spawn(writer) {
             warn!("the journal is kept in memory only: {error}");
         }

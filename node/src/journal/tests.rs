@@ -1,7 +1,7 @@
 use std::{fs, process::Command};
 
 use raftdeck_shared::wire::{Figures, GroupFigures, Observation, QueueFigures};
-use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
+use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
 use raftdeck_types::limits::NAME_BYTES_MAX;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -13,26 +13,26 @@ fn event(at_ms: u64) -> JournalRecord {
 
 #[test]
 fn a_restart_keeps_the_records_and_adds_the_downtime() {
-    let folder = tempfile::tempdir().unwrap();
-    let journal = Journal::open(folder.path().into(), 1);
+    let directory = tempfile::tempdir().unwrap();
+    let journal = Journal::open(directory.path().into(), 1);
     journal.add(&event(20));
-    block_for("the write", WITHIN, || {
-        wanted(file::decode(&fs::read(folder.path().join(file::NAME))?).count(), |count| *count == 1)
+    block_for("the write", TIMEOUT, || {
+        wanted(file::decode(&fs::read(directory.path().join(file::NAME))?).count(), |count| *count == 1)
     });
     drop(journal);
-    let journal = Journal::open(folder.path().into(), 90);
-    let records = block_for("the load", WITHIN, || wanted(journal.page(0, "").records, |all| all.len() == 2));
+    let journal = Journal::open(directory.path().into(), 90);
+    let records = block_for("the load", TIMEOUT, || wanted(journal.page(0, "").records, |all| all.len() == 2));
     assert_eq!(records[0], event(20));
     assert_eq!(records[1].downtime, Some(Downtime { crashed: true, since_ms: 20, until_ms: 90 }));
 }
 
 #[test]
 fn a_file_that_hangs_or_fails_holds_up_neither_writers_nor_readers() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // To open a pipe without a writer blocks forever.
-    assert!(Command::new("mkfifo").arg(folder.path().join(file::NAME)).status().unwrap().success());
-    for folder in [folder.path().into(), folder.path().join("missing")] {
-        let journal = Journal::open(folder, 1);
+    assert!(Command::new("mkfifo").arg(directory.path().join(file::NAME)).status().unwrap().success());
+    for directory in [directory.path().into(), directory.path().join("missing")] {
+        let journal = Journal::open(directory, 1);
         (1..=100).for_each(|at_ms| journal.add(&event(at_ms)));
         assert_eq!(journal.page(0, "").records, Vec::from_iter((1..=100).map(event)));
     }
@@ -54,9 +54,9 @@ fn a_reader_that_began_before_the_load_gets_the_earlier_records() {
 
 #[test]
 fn a_corrupt_byte_costs_one_record_and_a_torn_file_its_end() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let all = Vec::from_iter((1..=30).map(event));
-    let mut file = JournalFile::new(folder.path().into());
+    let mut file = JournalFile::new(directory.path().into());
     file.rewrite(&Vec::from_iter(all.iter().map(|record| record.encode_to_vec().into()))).unwrap();
     let mut random = StdRng::seed_from_u64(7);
     for _ in 0..500 {
@@ -96,8 +96,8 @@ fn the_journals_of_all_releases_are_read_whole() {
     for release in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tui/tests/released")).unwrap() {
         let archive = release.unwrap().path().join("four-groups.tar.gz");
         let stored = Command::new("tar").arg("-xzOf").arg(&archive).arg("cluster/n1/journal").output().unwrap().stdout;
-        let folder = tempfile::tempdir().unwrap();
-        let mut copy = JournalFile::new(folder.path().into());
+        let directory = tempfile::tempdir().unwrap();
+        let mut copy = JournalFile::new(directory.path().into());
         copy.rewrite(&Vec::from_iter(file::decode(&stored).map(|record| record.encode_to_vec().into()))).unwrap();
         assert!(copy.read().unwrap() == stored, "{}", archive.display());
         journals += usize::from(!stored.is_empty());

@@ -21,9 +21,11 @@ pub(crate) enum Missing {
 pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     let mistakes = match ClusterFile::check_all(path) {
         Ok(file) => {
-            warn(&of_handlers(path, &file, raftdeck_executor::doubt));
-            let of_machine =
-                || [of_handlers(path, &file, raftdeck_executor::lack), of_certificates(path, &file, node)].concat();
+            warn(&of_handlers(path, &file, raftdeck_executor::url_warning));
+            let of_machine = || {
+                [of_handlers(path, &file, raftdeck_executor::missing_requirement), of_certificates(path, &file, node)]
+                    .concat()
+            };
             match missing {
                 Missing::Ignore => Vec::new(),
                 Missing::Warn => {
@@ -62,15 +64,16 @@ fn of_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Vec<S
     if let (Some(name), None) = (name, own) {
         return vec![format!("{}: there is no node {name:?}", path.display())];
     }
-    let Some(folder) = file.tls.as_ref().map(|tls| tls.folder(path)) else { return Vec::new() };
-    if let Err(why) = read_authorities(&folder.join(AUTHORITIES)) {
+    let Some(directory) = file.tls.as_ref().map(|tls| tls.folder(path)) else { return Vec::new() };
+    if let Err(why) = read_authorities(&directory.join(AUTHORITIES)) {
         return vec![why];
     }
-    let common = Some(Files::of_running_node(&folder, "")).filter(|files| own.is_none() && files.certificate.exists());
+    let common =
+        Some(Files::of_running_node(&directory, "")).filter(|files| own.is_none() && files.certificate.exists());
     let common = common.and_then(|files| Certificate::load(&files).err());
     let files = file.nodes.iter().filter_map(|node| match own {
-        Some(own) => (own == node).then(|| (node, Files::of_running_node(&folder, &node.name))),
-        None => Some((node, Files::of_node(&folder, &node.name))).filter(|(_, files)| files.certificate.exists()),
+        Some(own) => (own == node).then(|| (node, Files::of_running_node(&directory, &node.name))),
+        None => Some((node, Files::of_node(&directory, &node.name))).filter(|(_, files)| files.certificate.exists()),
     });
     files
         .filter_map(|(node, files)| Certificate::load_node(&files, &file.cluster_id, node.id).err())

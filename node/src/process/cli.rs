@@ -204,8 +204,8 @@ async fn run_daemon(log: &LogOptions, daemon: impl Future<Output = anyhow::Resul
 
 /// Replaces this process by a new one with the same arguments. Returns only if that fails.
 fn start_again() -> io::Error {
-    let program = env::current_exe();
-    program.map_or_else(|error| error, |program| Command::new(program).args(env::args_os().skip(1)).exec())
+    let binary = env::current_exe();
+    binary.map_or_else(|error| error, |binary| Command::new(binary).args(env::args_os().skip(1)).exec())
 }
 
 async fn run_node(run: &Run, given: &[Given]) -> anyhow::Result<()> {

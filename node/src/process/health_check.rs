@@ -11,7 +11,7 @@ use raftdeck_shared::{
 use tokio::time::timeout;
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks a running node whether it has a leader. Needs no certificate.
 ///
@@ -23,7 +23,7 @@ pub(super) async fn ask(cluster: &ClusterFile, node: &NodeEntry) -> Result<(), S
         None => Credentials::None,
     };
     let address = node.listen_api.map_or_else(|| node.api.to_string(), |address| address.to_string());
-    let dial = Dial::within(cluster.timing.stretch(ANSWER_WITHIN));
+    let dial = Dial::within(cluster.timing.stretch(ANSWER_TIMEOUT));
     let (channel, round_trip) = credentials.connect(&address, dial).await.map_err(|why| format!("{address}: {why}"))?;
     let (mut health, limit) = (HealthClient::new(channel), dial.limit(round_trip.unwrap_or_default()));
     let reply = timeout(limit, health.check(HealthCheckRequest { service: jobs_server::SERVICE_NAME.into() })).await;

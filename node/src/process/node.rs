@@ -33,7 +33,7 @@ use raftdeck_replica::{
     codec::membership,
     config::ConfigSources,
     first_table,
-    group::{Replica, founding::Start},
+    group::{Replica, bootstrap::Start},
     scheduler::Scheduler,
     storage::{self, Directory, Files, Found, GroupFiles, Identity, OpenedGroup, OpenedNode, StorageError},
 };
@@ -129,8 +129,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         return Err(NodeError::HandlerLimits(handler.to_owned()));
     }
     for (name, handler) in &cluster.handlers {
-        if let Some(doubt) = raftdeck_executor::doubt(handler) {
-            warn!("handler {name}: {doubt}");
+        if let Some(url_warning) = raftdeck_executor::url_warning(handler) {
+            warn!("handler {name}: {url_warning}");
         }
     }
     let cluster = Arc::new(cluster);
@@ -183,7 +183,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id: storage_id.clone(),
         address: book.find(node.id).expect("it is in the cluster file"),
         credentials: credentials.clone(),
-        answer_within: cluster.timing.stretch(transport::ANSWER_WITHIN),
+        answer_timeout: cluster.timing.stretch(transport::ANSWER_TIMEOUT),
         message_delay: Duration::from_millis(cluster.timing.message_delay_ms),
     };
     book.heard(node.id, Some(&me.address)).expect("it is in the cluster file");

@@ -38,8 +38,8 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(10);
 /// jobs. A change of `stop` cuts that short.
 pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mut stop: watch::Receiver<bool>) {
     let drain = Duration::from_millis(context.cluster.executor.drain_ms);
-    let within = drain + context.limit(GIVE_BACK_MAX);
-    service_manager::stopping(within + context.limit(REST_MAX));
+    let time_limit = drain + context.limit(GIVE_BACK_MAX);
+    service_manager::stopping(time_limit + context.limit(REST_MAX));
     if let running @ 1.. = context.executing.load(Ordering::Relaxed) {
         info!(
             "running jobs ({running}) have {} ms to finish; another signal gives them back at once",
@@ -67,16 +67,16 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
         sleep(context.limit(GIVE_BACK_MAX)).await;
     };
     tokio::select! {
-        _ = timeout(within, all_finished) => {}
+        _ = timeout(time_limit, all_finished) => {}
         () = hurried => {}
     }
 }
 
 /// Hands leadership over, if this node leads, and waits until its calls are answered.
 pub(crate) async fn hand_over(context: &NodeContext, handle: &Handle) {
-    let within = context.limit(HAND_OVER_MAX);
-    if timeout(within, try_hand_over(handle)).await.is_err() {
-        warn!("leadership is not handed over after {} ms; the node stops anyway", within.as_millis());
+    let time_limit = context.limit(HAND_OVER_MAX);
+    if timeout(time_limit, try_hand_over(handle)).await.is_err() {
+        warn!("leadership is not handed over after {} ms; the node stops anyway", time_limit.as_millis());
     }
 }
 

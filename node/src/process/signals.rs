@@ -14,7 +14,7 @@ use tokio::{
 };
 
 /// A wrapper may pass on a signal that the node has got by itself. That is no second one.
-const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
+const SAME_SIGNAL_WINDOW: Duration = Duration::from_millis(100);
 
 /// Returns a value that is set to true at each request to stop.
 pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
@@ -36,7 +36,7 @@ pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
                     }
                 }
             }
-            if first.is_none_or(|first| first.elapsed() >= SAME_SIGNAL_WITHIN) {
+            if first.is_none_or(|first| first.elapsed() >= SAME_SIGNAL_WINDOW) {
                 stop.send_replace(true);
             }
             first.get_or_insert_with(Instant::now);

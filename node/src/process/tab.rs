@@ -30,7 +30,7 @@ use crate::context::NodeContext;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// A node that takes longer for its status is shown as silent. It is also how long the end waits for the terminal.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Most writes that wait for the terminal.
 const FRAMES_MAX: usize = 1_000;
@@ -122,7 +122,7 @@ pub(super) fn close() {
         if shown.name.is_empty() { String::new() } else { shown.retitle(format!("{} down", shown.name)) }
     });
     let written = TAB.lock().expect("no holder panics").take().map(|shown| shown.written);
-    let _ = written.map(|written| written.recv_timeout(PATIENCE)); // The log file has what is left.
+    let _ = written.map(|written| written.recv_timeout(STATUS_TIMEOUT)); // The log file has what is left.
 }
 
 /// Writes what `text` returns in the place of the state, and the state again behind it.
@@ -185,7 +185,7 @@ pub(super) fn follow(context: &Arc<NodeContext>) {
 fn look(context: &Weak<NodeContext>, runtime: &Handle) {
     let mut next = 1;
     while let Some(context) = context.upgrade().filter(|_| TAB.lock().expect("no holder panics").is_some()) {
-        let Ok(Ok(status)) = runtime.block_on(async { timeout(PATIENCE, context.status()).await }) else {
+        let Ok(Ok(status)) = runtime.block_on(async { timeout(STATUS_TIMEOUT, context.status()).await }) else {
             change(|shown| {
                 shown.state = shown.paint("7;31", &format!(" {} does not answer ", shown.name));
                 shown.retitle(format!("{} ?", shown.name))

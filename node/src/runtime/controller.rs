@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_placement::{Epoch, Op, Patience, Report, Survey};
+use raftdeck_placement::{Epoch, Op, Report, Survey, Timeouts};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::first_table;
 use raftdeck_shared::{task, wire::GroupStatus};
@@ -34,13 +34,13 @@ async fn lead(context: &NodeContext) {
     let mut settled = None;
     loop {
         let dead_after_ms = u64::from(context.effective_file().groups.replace_after_s) * 1000;
-        let patience = Patience { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
+        let timeouts = Timeouts { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
         let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let cluster = Arc::clone(&context.cluster);
         let query = context.handle.query(move |replica, _| {
             let (raft, placement) = (replica.raft(), &replica.machine().service().placement);
             let creation = || placement.creation(first_table::first_table(&cluster).ok()?, raft.membership());
-            placement.table().map(|table| Survey::of(raft, table, led_ms, patience)).ok_or_else(creation)
+            placement.table().map(|table| Survey::of(raft, table, led_ms, timeouts)).ok_or_else(creation)
         });
         let op = match query.await {
             Err(_) => return,

@@ -62,7 +62,7 @@ impl Disk {
         });
         done.await.unwrap_or_else(|ended| match ended.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            Err(ended) => Err(StorageError::Damaged(format!("the storage thread ended: {ended}"))),
+            Err(ended) => Err(StorageError::Corrupt(format!("the storage thread ended: {ended}"))),
         })
     }
 

@@ -45,7 +45,7 @@ use crate::{
 const TAKEN_MAX: usize = 512;
 
 /// Time for a node that stops to end its work on the state database. To check a large one takes seconds.
-const STATE_WRITTEN_WITHIN: Duration = Duration::from_millis(300);
+const STATE_WRITE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// With several groups: the pause between two looks at the placement table.
 const PLACE_EVERY_MS: u64 = 100;
@@ -144,7 +144,7 @@ impl Driver {
         // Writes that have not begun are dropped: nothing in them was acknowledged.
         self.log_task.try_for_each(|_| ready(Ok(()))).await?;
         // The next start has the entries of these in the log.
-        timeout(STATE_WRITTEN_WITHIN, self.other_tasks.try_for_each(|_| ready(Ok(())))).await.unwrap_or(Ok(()))
+        timeout(STATE_WRITE_TIMEOUT, self.other_tasks.try_for_each(|_| ready(Ok(())))).await.unwrap_or(Ok(()))
     }
 
     fn now_ms(&self) -> u64 {

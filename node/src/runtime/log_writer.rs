@@ -181,13 +181,13 @@ mod tests {
 
     const GROUPS: usize = 3;
 
-    fn open(folder: &std::path::Path) -> Arc<LogWriter> {
-        let (node, path) = (NodeId(1), folder.join("cluster.toml"));
+    fn open(dir: &std::path::Path) -> Arc<LogWriter> {
+        let (node, path) = (NodeId(1), dir.join("cluster.toml"));
         let text = "cluster_id = 'x'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'";
         std::fs::write(&path, text).unwrap();
         let book = AddressBook::of(&ClusterFile::load(&path).unwrap());
         let faults = Faults::new(false, node, book.into(), Observer::new(node).into());
-        let directory = Directory::open(&folder.join("n1")).unwrap();
+        let directory = Directory::open(&dir.join("n1")).unwrap();
         let opened = open_groups(&directory, GROUPS, &Identity { cluster_id: "x".into(), node }).unwrap();
         Arc::new(LogWriter::new(opened.log.into(), opened.log_store, GROUPS, faults.into(), Arc::default()))
     }
@@ -203,8 +203,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_mark_is_synced_after_the_last_write() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let log = open(directory.path());
         append(&log, 1).await; // A new term syncs the mark at once.
         append(&log, 2).await;
         assert!(log.mark.is_behind());

@@ -9,9 +9,9 @@ use raftdeck_host::telemetry::{
 use raftdeck_placement::{AgreedSettings, StoredConfig, Table};
 use raftdeck_raft::{GroupId, Index, RoleKind, Term};
 use raftdeck_replica::{
-    group::{Event, Replica, founding::Standing},
+    group::{Event, Replica, bootstrap::Standing},
     scheduler::{Response, Scheduler},
-    status::is_refilling,
+    status::is_resyncing,
 };
 use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tracing::{error, info, warn};
@@ -54,7 +54,7 @@ impl Publisher {
 
     pub(super) fn publish(&mut self, scheduler: &Scheduler, events: Vec<Event>, inbox: &Inbox, outbox: &Outbox) {
         let replica = scheduler.replica();
-        // A replica that is being refilled begins empty. Until it is back, the node goes by the users and members that it knew.
+        // A replica that is being resynced begins empty. Until it is back, the node goes by the users and members that it knew.
         let is_set_back = replica.machine().applied() < self.known.applied;
         if !is_set_back {
             self.known.applied = replica.machine().applied();
@@ -78,7 +78,7 @@ impl Publisher {
             leader: raft.leader(),
             term: raft.term().0,
             in_touch: raft.in_touch(),
-            is_refilling: is_refilling(raft) || scheduler.health().is_held_up,
+            is_resyncing: is_resyncing(raft) || scheduler.health().is_held_up,
             is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
             is_set_back,

@@ -6,7 +6,7 @@ use raftdeck_host::{address_book::AddressBook, clock::wall_ms, resources::memory
 use raftdeck_placement::Placement;
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
-    group::{Retention, founding::Standing},
+    group::{LogCompaction, bootstrap::Standing},
     scheduler::SnapshotGate,
     scheduler::{Budget, Pacing, Settings},
 };
@@ -61,7 +61,7 @@ impl Setup {
             has_other_groups: self.cluster.groups.count > 1,
             raft: config,
             tick_ms: timing.tick_ms,
-            retention: Retention::new(log.keep_entries, budget.log_bytes()),
+            compaction: LogCompaction::new(log.keep_entries, budget.log_bytes()),
             guard: self.config.borrow().guard(),
             config: Some(self.config.borrow().clone()),
             budget: *budget,

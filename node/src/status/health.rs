@@ -38,7 +38,7 @@ pub(crate) fn readiness(context: &NodeContext) -> Result<(), String> {
 fn of_replica(state: &ReplicaState) -> Result<(), &'static str> {
     if !state.in_touch {
         Err("there is no contact with the leader, or with a majority")
-    } else if state.is_refilling {
+    } else if state.is_resyncing {
         Err("the replica is resyncing, and does not count toward the quorum yet")
     } else if state.is_disk_stalled {
         Err("a write to the log has taken too long")

@@ -86,9 +86,9 @@ impl NodeContext {
         status.problems =
             self.problems.all(status.peers.iter().filter_map(|peer| self.links.problem(NodeId(peer.node))).collect());
         for peer in &mut status.peers {
-            let (link, heard) = self.links.view(NodeId(peer.node));
+            let (link, last_contact) = self.links.view(NodeId(peer.node));
             peer.link = link.into();
-            peer.heard_ms = heard.map(millis);
+            peer.heard_ms = last_contact.map(millis);
         }
         Ok(status)
     }

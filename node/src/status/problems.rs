@@ -275,7 +275,8 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
     for (node, view) in raft.followers() {
         // Followers send each other nothing, so a new leader counts only from its election on.
         let (_, last_message) = context.links.view(node);
-        let by_core = view.heard_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
+        let by_core =
+            view.last_contact_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
         let silence = by_core.or(last_message).unwrap_or_default();
         sample.followers.push(FollowerSample {
             node: node.0,

@@ -22,13 +22,13 @@ use serde_json::Value;
 
 use crate::{
     admission,
-    folder::TestFolder,
+    directory::TestDirectory,
     ports::Ports,
-    wait::{Seen, WITHIN, block_for, wait_for, wanted},
+    wait::{Seen, TIMEOUT, block_for, wait_for, wanted},
 };
 
 /// A node that does not answer in this time counts as down.
-const STATUS_WITHIN: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timing of all tests that are not about timing. Unoptimized nodes on a busy machine would miss the default timeouts, and at
 /// the default tick, each idle one takes almost a tenth of a core. Followers notice a killed leader without waiting for a timeout.
@@ -54,7 +54,7 @@ fn timing_table(timing: Timing) -> String {
 pub struct Cluster {
     pub file: ClusterFile,
     pub ports: Ports,
-    dir: TestFolder,
+    dir: TestDirectory,
     /// The nodes that the test has started itself, with their places.
     children: Vec<(usize, Child)>,
     /// Whether the command line may have started nodes.
@@ -90,7 +90,7 @@ impl Cluster {
         Cluster {
             file: ClusterFile::default(),
             ports: Ports::reserve(),
-            dir: TestFolder::in_memory(),
+            dir: TestDirectory::in_memory(),
             children: Vec::new(),
             has_had_commands: AtomicBool::new(false),
         }
@@ -228,7 +228,7 @@ impl Cluster {
     /// Runs a command line again and again until its output has a text, and returns that output.
     pub async fn until(&self, line: &str, text: &str) -> String {
         let what = format!("{text:?} from `{line}`");
-        wait_for(&what, WITHIN, async || wanted(self.run(line), |out| out.contains(text))).await
+        wait_for(&what, TIMEOUT, async || wanted(self.run(line), |out| out.contains(text))).await
     }
 
     /// Runs a command.
@@ -254,7 +254,7 @@ impl Cluster {
 impl Cluster {
     /// The command of a node.
     pub fn node_command(&self, place: usize) -> Command {
-        let mut command = Command::new(node_program());
+        let mut command = Command::new(node_binary());
         command.args(["--node", &self.file.nodes[place].name, "--cluster"]).arg(self.path("cluster.toml"));
         command.arg("--data").arg(self.data(place)).arg("--log-file").arg(self.log_file(place));
         command
@@ -297,8 +297,8 @@ impl Cluster {
 impl Cluster {
     /// The credentials with which commands call the nodes of this cluster.
     pub fn credentials(&self) -> Credentials {
-        let folder = self.file.tls.as_ref().map(|tls| tls.folder(&self.path("cluster.toml")));
-        folder.map_or(Credentials::None, |folder| Credentials::load(&Files::of_client(&folder, "admin")))
+        let directory = self.file.tls.as_ref().map(|tls| tls.folder(&self.path("cluster.toml")));
+        directory.map_or(Credentials::None, |directory| Credentials::load(&Files::of_client(&directory, "admin")))
     }
 
     /// A client that knows all nodes, or one.
@@ -326,7 +326,7 @@ impl Cluster {
     async fn statuses(&self) -> Vec<NodeStatus> {
         let mut statuses = Vec::new();
         for place in 0..self.file.nodes.len() {
-            if let Ok(Ok(status)) = tokio::time::timeout(STATUS_WITHIN, self.status(place)).await {
+            if let Ok(Ok(status)) = tokio::time::timeout(STATUS_TIMEOUT, self.status(place)).await {
                 statuses.push(status);
             }
         }
@@ -348,7 +348,7 @@ impl Cluster {
     pub async fn node_until(&self, id: u64, what: &str, condition: impl Fn(&NodeStatus) -> bool) -> NodeStatus {
         let place = self.file.nodes.iter().position(|node| node.id.0 == id).expect("a node of the cluster file");
         let status = async || wanted(self.status(place).await?, &condition);
-        wait_for(&format!("n{id}: {what}"), WITHIN, status).await
+        wait_for(&format!("n{id}: {what}"), TIMEOUT, status).await
     }
 
     /// Waits until every node answers and meets a condition.
@@ -365,17 +365,17 @@ impl Cluster {
     pub async fn statuses_until(&self, what: &str, condition: impl Fn(&[NodeStatus]) -> bool) -> Vec<NodeStatus> {
         let probe =
             |statuses: Vec<NodeStatus>| if condition(&statuses) { Ok(statuses) } else { Err(in_short(&statuses)) };
-        self.wait_on_statuses(what, WITHIN, probe).await
+        self.wait_on_statuses(what, TIMEOUT, probe).await
     }
 
     /// Waits until a probe makes a value of the statuses of the nodes that can be reached.
     pub async fn wait_on_statuses<T>(
         &self,
         what: &str,
-        within: Duration,
+        timeout: Duration,
         probe: impl Fn(Vec<NodeStatus>) -> Result<T, Seen>,
     ) -> T {
-        wait_for(what, within, async || probe(self.statuses().await)).await
+        wait_for(what, timeout, async || probe(self.statuses().await)).await
     }
 
     /// Waits until all nodes have the same log, commit index and state. Each node compacts by itself, so the logs are compared from
@@ -425,10 +425,10 @@ fn in_short(statuses: &[NodeStatus]) -> Seen {
 }
 
 /// A program of the build that the test belongs to, unless `RAFTDECK_BINARIES` names the folder of another build.
-fn program(name: &str) -> PathBuf {
+fn binary(name: &str) -> PathBuf {
     let of_cargo = || ["CARGO_BIN_EXE_raftdeck", "CARGO_BIN_EXE_raftdeck-node"].into_iter().find_map(env::var_os);
     let path = match (env::var_os("RAFTDECK_BINARIES"), of_cargo()) {
-        (Some(folder), _) => Path::new(&folder).join(name),
+        (Some(directory), _) => Path::new(&directory).join(name),
         (None, Some(sibling)) => Path::new(&sibling).with_file_name(name),
         // A test that runs without cargo is in the folder `deps`, beside the programs.
         (None, None) => env::current_exe().unwrap().parent().unwrap().with_file_name(name),
@@ -438,13 +438,13 @@ fn program(name: &str) -> PathBuf {
 }
 
 /// The program of the node.
-pub fn node_program() -> PathBuf {
-    program("raftdeck-node")
+pub fn node_binary() -> PathBuf {
+    binary("raftdeck-node")
 }
 
 fn raftdeck(arguments: &[&str]) -> Command {
-    let mut command = Command::new(program("raftdeck"));
-    command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_program()).env_remove("RAFTDECK_CERT").env_remove("TMUX");
+    let mut command = Command::new(binary("raftdeck"));
+    command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_binary()).env_remove("RAFTDECK_CERT").env_remove("TMUX");
     command.env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").stdin(Stdio::null());
     command
 }
@@ -457,6 +457,6 @@ pub fn kill_9(pids: impl IntoIterator<Item = u32>) {
         rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
     }
     for pid in pids {
-        block_for("the end of a killed process", WITHIN, || wanted(system::started(pid), Option::is_none));
+        block_for("the end of a killed process", TIMEOUT, || wanted(system::started(pid), Option::is_none));
     }
 }

@@ -6,14 +6,14 @@
 //! | [`cluster`] | real nodes, as processes |
 //! | [`fake`] | a node with scripted answers, over gRPC |
 //! | [`ports`] | ports that no other test gets |
-//! | [`folder`] | a folder that a failed test leaves behind |
+//! | [`directory`] | a folder that a failed test leaves behind |
 //! | [`admission`] | limits the nodes and the load of the tests that run at a time |
 //! | [`report`] | reports a test as skipped |
 
 pub mod admission;
 pub mod cluster;
+pub mod directory;
 pub mod fake;
-pub mod folder;
 pub mod ports;
 pub mod report;
 pub mod wait;
@@ -35,10 +35,10 @@ mod tests {
     #[test]
     fn each_file_of_tests_is_a_module_of_the_test_executable() {
         for package in ["node", "node/sim", "shared", "tui"] {
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");
-            let main = fs::read_to_string(folder.join("main.rs")).unwrap();
-            let manifest = fs::read_to_string(folder.with_file_name("Cargo.toml")).unwrap();
-            for path in fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()) {
+            let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(package).join("tests");
+            let main = fs::read_to_string(directory.join("main.rs")).unwrap();
+            let manifest = fs::read_to_string(directory.with_file_name("Cargo.toml")).unwrap();
+            for path in fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()) {
                 let has_root = ["mod.rs", "main.rs"].iter().any(|root| path.join(root).exists());
                 let is_module = has_root || path.extension().is_some_and(|extension| extension == "rs");
                 let name = path.file_stem().unwrap().to_str().unwrap();

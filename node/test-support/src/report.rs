@@ -37,7 +37,7 @@ pub(crate) fn test_name() -> Option<String> {
 }
 
 fn append(file: &str, line: &str) {
-    let Some(folder) = env::var_os("RAFTDECK_TEST_REPORT") else { return };
-    let file = File::options().create(true).append(true).open(Path::new(&folder).join(file));
+    let Some(directory) = env::var_os("RAFTDECK_TEST_REPORT") else { return };
+    let file = File::options().create(true).append(true).open(Path::new(&directory).join(file));
     file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes())).expect("the report can be written");
 }

@@ -3,7 +3,7 @@
 //! A probe returns the awaited value, or what it has [`Seen`] instead. `?` makes that of any error, and [`wanted`] of any state:
 //!
 //! ```text
-//! let status = wait_for("term 3", WITHIN, async || wanted(cluster.status(0).await?, |status| status.term == 3)).await;
+//! let status = wait_for("term 3", TIMEOUT, async || wanted(cluster.status(0).await?, |status| status.term == 3)).await;
 //! ```
 
 use std::{
@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Time for anything that a test waits for, unless it is known to take longer.
-pub const WITHIN: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -43,14 +43,14 @@ pub fn wanted<T: Debug>(state: T, condition: impl FnOnce(&T) -> bool) -> Result<
 #[track_caller]
 pub fn wait_for<T>(
     what: &str,
-    within: Duration,
+    timeout: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, Seen>,
 ) -> impl Future<Output = T> {
     let caller = Location::caller();
     async move {
-        let mut wait = Wait::begin(what, within, caller);
+        let mut wait = Wait::begin(what, timeout, caller);
         loop {
-            match tokio::time::timeout(within, probe()).await {
+            match tokio::time::timeout(timeout, probe()).await {
                 Ok(Ok(value)) => return value,
                 Ok(Err(seen)) => tokio::time::sleep(wait.pause_after(seen)).await,
                 Err(_) => wait.fail("the probe hangs; before that it saw"),
@@ -64,8 +64,8 @@ pub fn wait_for<T>(
 /// # Panics
 /// The probe returns no value in time.
 #[track_caller]
-pub fn block_for<T>(what: &str, within: Duration, mut probe: impl FnMut() -> Result<T, Seen>) -> T {
-    let mut wait = Wait::begin(what, within, Location::caller());
+pub fn block_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Result<T, Seen>) -> T {
+    let mut wait = Wait::begin(what, timeout, Location::caller());
     loop {
         match probe() {
             Ok(value) => return value,
@@ -76,7 +76,7 @@ pub fn block_for<T>(what: &str, within: Duration, mut probe: impl FnMut() -> Res
 
 struct Wait<'a> {
     what: &'a str,
-    within: Duration,
+    timeout: Duration,
     caller: &'static Location<'static>,
     began: Instant,
     probe_began: Instant,
@@ -84,15 +84,15 @@ struct Wait<'a> {
 }
 
 impl<'a> Wait<'a> {
-    fn begin(what: &'a str, within: Duration, caller: &'static Location<'static>) -> Wait<'a> {
+    fn begin(what: &'a str, timeout: Duration, caller: &'static Location<'static>) -> Wait<'a> {
         let now = Instant::now();
-        Wait { what, within, caller, began: now, probe_began: now, last: Seen("nothing".into()) }
+        Wait { what, timeout, caller, began: now, probe_began: now, last: Seen("nothing".into()) }
     }
 
     /// The pause before the next probe. It is longer after a slow probe, such as one that starts a process.
     fn pause_after(&mut self, seen: Seen) -> Duration {
         self.last = seen;
-        if self.began.elapsed() >= self.within {
+        if self.began.elapsed() >= self.timeout {
             self.fail("last seen");
         }
         let pause = (4 * self.probe_began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -101,9 +101,9 @@ impl<'a> Wait<'a> {
     }
 
     fn fail(&self, label: &str) -> ! {
-        let Wait { what, within, caller, .. } = self;
+        let Wait { what, timeout, caller, .. } = self;
         // `Debug` has put the lines of a screen or a log into one.
-        panic!("{caller}: waited {within:?} for {what}; {label}:\n{}", self.last.0.replace("\\n", "\n"))
+        panic!("{caller}: waited {timeout:?} for {what}; {label}:\n{}", self.last.0.replace("\\n", "\n"))
     }
 }
 
@@ -117,15 +117,15 @@ mod tests {
     async fn both_forms_pause_between_probes_and_return_the_value() {
         let (began, mut numbers) = (Instant::now(), 1..);
         let mut fourth = || wanted(numbers.next().unwrap(), |number| number % 4 == 0);
-        assert_eq!(block_for("4", WITHIN, &mut fourth), 4);
+        assert_eq!(block_for("4", TIMEOUT, &mut fourth), 4);
         assert!(began.elapsed() >= 3 * PAUSE_MIN);
-        assert_eq!(wait_for("8", WITHIN, async || fourth()).await, 8);
+        assert_eq!(wait_for("8", TIMEOUT, async || fourth()).await, 8);
         assert!(began.elapsed() >= 6 * PAUSE_MIN);
     }
 
     #[test]
     fn a_slow_probe_gets_a_longer_pause() {
-        let mut wait = Wait::begin("it", WITHIN, Location::caller());
+        let mut wait = Wait::begin("it", TIMEOUT, Location::caller());
         wait.probe_began -= SHORT;
         assert_eq!(wait.pause_after(().into()), PAUSE_MAX);
     }

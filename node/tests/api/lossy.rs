@@ -20,7 +20,7 @@ struct Proxy {
 impl Proxy {
     async fn before(node: &Node) -> (FakeNode<Proxy>, Client) {
         // A node that does not lead yet would redirect the client past the proxy.
-        wait_for("a leader", WITHIN, async || Ok(node.admin().members(wire::MembersRequest {}).await?)).await;
+        wait_for("a leader", TIMEOUT, async || Ok(node.admin().members(wire::MembersRequest {}).await?)).await;
         let node = jobs(channel(&node.api.to_string()).unwrap());
         let proxy = FakeNode::start(Proxy { node, lose: AtomicBool::new(false) });
         let address = proxy.api.to_string();
@@ -58,7 +58,7 @@ async fn entries(node: &Node, summary: &str) -> Vec<u64> {
 
 async fn available(client: &Client) -> Vec<u64> {
     let states = vec![JobState::Available.into()];
-    let list = client.list(wire::ListRequest { states, ..Default::default() }, WITHIN).await.unwrap();
+    let list = client.list(wire::ListRequest { states, ..Default::default() }, TIMEOUT).await.unwrap();
     list.jobs.iter().map(|job| job.id).collect()
 }
 
@@ -68,7 +68,7 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
     let (proxy, client) = Proxy::before(&node).await;
 
     proxy.lose_next_reply();
-    let submitted = client.submit(job("echo", "x"), WITHIN).await.unwrap();
+    let submitted = client.submit(job("echo", "x"), TIMEOUT).await.unwrap();
     let sent = entries(&node, "submit 1 job").await;
     assert_eq!(sent.len(), 2, "the call is twice in the log");
     assert_eq!(
@@ -77,7 +77,7 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
         "the reply is that of the first attempt"
     );
     proxy.lose_next_reply();
-    let bulk = client.submit_bulk(vec![job("echo", "y"), job("echo", "z")], WITHIN).await.unwrap();
+    let bulk = client.submit_bulk(vec![job("echo", "y"), job("echo", "z")], TIMEOUT).await.unwrap();
     assert_eq!(bulk.iter().map(|job| job.id).collect::<Vec<_>>(), [2, 3]);
     assert_eq!(available(&client).await, [3, 2, 1]);
 
@@ -99,19 +99,20 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
 
     let token = LeaseToken(claimed.index);
     proxy.lose_next_reply();
-    let acked = client.ack(JobId(1), token, "r".into(), WITHIN).await.unwrap();
+    let acked = client.ack(JobId(1), token, "r".into(), TIMEOUT).await.unwrap();
     assert_eq!((acked.state(), acked.repeated_call), (JobState::Completed, false));
     let lease = Some(wire::LeaseRef { job: 2, token: token.0 });
     proxy.lose_next_reply();
-    let failed = client.fail(wire::Failure { lease, retry_after_ms: Some(60_000), ..Default::default() }, WITHIN).await;
+    let failed =
+        client.fail(wire::Failure { lease, retry_after_ms: Some(60_000), ..Default::default() }, TIMEOUT).await;
     assert_eq!(failed.unwrap().state(), JobState::Retryable);
     proxy.lose_next_reply();
-    let cancelled = client.cancel(JobId(3), WITHIN).await.unwrap();
+    let cancelled = client.cancel(JobId(3), TIMEOUT).await.unwrap();
     let sent = entries(&node, "cancel job 3").await;
     assert_eq!((cancelled.state(), cancelled.index, sent.len()), (JobState::Cancelled, sent[0], 2));
 
     // A second attempt that finds no jobs gets those of the first.
-    let last = client.submit(job("echo", "last"), WITHIN).await.unwrap();
+    let last = client.submit(job("echo", "last"), TIMEOUT).await.unwrap();
     proxy.lose_next_reply();
     let claimed = client.claim(claim).await.unwrap();
     assert_eq!(claimed.jobs.iter().map(|job| job.id).collect::<Vec<_>>(), [last.id]);
@@ -133,7 +134,7 @@ async fn a_call_that_breaks_the_order_of_its_session_is_refused() {
         })
     };
     let refused = |code: &str, message: &str| Err((code.to_owned(), message.to_owned()));
-    let opened = wait_for("a leader", WITHIN, async || {
+    let opened = wait_for("a leader", TIMEOUT, async || {
         let mut jobs = JobsClient::new(channel(&node.api.to_string()).unwrap());
         Ok(jobs.open_session(wire::OpenSessionRequest {}).await?.into_inner())
     })

@@ -40,7 +40,7 @@ fn error_of(file: &[u8]) -> String {
 }
 
 #[test]
-fn a_backup_that_is_foreign_truncated_or_damaged_is_refused() {
+fn a_backup_that_is_foreign_truncated_or_corrupt_is_refused() {
     let (home, mut opened) = with_entries(0);
     finish_jobs(&mut opened, 3);
     let (header, file) = backup_of(&home, &opened);
@@ -63,9 +63,9 @@ fn a_backup_that_is_foreign_truncated_or_damaged_is_refused() {
     assert_eq!(error_of(&file[..file.len() - 1]), short);
     assert_eq!(error_of(&[&file[..], b"x"].concat()), "it is damaged: bytes follow the database");
     for at in (0..start).chain([start, start + 4000, file.len() - 1]) {
-        let mut damaged = file.clone();
-        damaged[at] ^= 1;
-        let error = error_of(&damaged);
+        let mut corrupt = file.clone();
+        corrupt[at] ^= 1;
+        let error = error_of(&corrupt);
         match at {
             15 => assert_eq!(error, "it has format 3, this program reads formats up to 2"),
             _ => assert!(error.starts_with("it is "), "byte {at}: {error}"),
@@ -85,9 +85,9 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         let directory = Directory::open(&home.data()).unwrap();
         let restore =
             |file: &[u8]| restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), file);
-        let mut damaged = file.clone();
-        *damaged.last_mut().unwrap() ^= 1;
-        assert!(matches!(restore(&damaged), Err(BackupError::Damaged(_))));
+        let mut corrupt = file.clone();
+        *corrupt.last_mut().unwrap() ^= 1;
+        assert!(matches!(restore(&corrupt), Err(BackupError::Corrupt(_))));
         assert_eq!(fs::read_dir(home.0.path()).unwrap().count(), 0, "a failure leaves nothing");
 
         let directory = Directory::open(&home.data()).unwrap();

@@ -14,7 +14,7 @@ use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 use super::home::{Home, append, entries, finish, finish_jobs, start, write};
 
 #[test]
-fn a_missing_job_that_was_not_deleted_is_reported_as_damage() {
+fn a_missing_job_that_was_not_deleted_is_reported_as_corruption() {
     let home = Home::new();
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);

@@ -10,23 +10,23 @@ use raftdeck_replica::{
     group::Command,
     storage::{Directory, Identity, Opened, StorageError},
 };
-use raftdeck_test_support::folder::TestFolder;
+use raftdeck_test_support::directory::TestDirectory;
 
 pub(crate) fn identity(node: u64) -> Identity {
     Identity { cluster_id: "test".into(), node: NodeId(node) }
 }
 
 /// A folder with the data directory and the id file of node n1.
-pub(crate) struct Home(pub(crate) TestFolder);
+pub(crate) struct Home(pub(crate) TestDirectory);
 
 impl Home {
     pub(crate) fn new() -> Home {
-        Home(TestFolder::on_disk())
+        Home(TestDirectory::on_disk())
     }
 
     /// Creates the folder in memory if possible, for tests that open thousands of them.
     pub(crate) fn in_memory() -> Home {
-        Home(TestFolder::in_memory())
+        Home(TestDirectory::in_memory())
     }
 
     pub(crate) fn data(&self) -> std::path::PathBuf {

@@ -281,7 +281,7 @@ fn a_replaced_directory_is_refused() {
 type Harm = (&'static str, fn(&Home));
 
 #[test]
-fn a_node_that_lost_its_log_is_damaged_until_it_is_refilled() {
+fn a_node_that_lost_its_log_is_damaged_until_it_is_resynced() {
     let harms: [Harm; 5] = [
         ("the end of the log is missing", |home| home.remove("log.db-wal")),
         ("the log is missing", |home| {
@@ -321,7 +321,7 @@ fn a_node_that_lost_its_log_is_damaged_until_it_is_refilled() {
             assert!(!again || !aside.exists(), "{what}");
             fs::remove_file(aside).unwrap_or_default();
         }
-        // The log is refilled in two parts. The damage is over after the second one.
+        // The log is resynced in two parts. The damage is over after the second one.
         let mut opened = home.open();
         let (from, damaged) = (opened.found.entries.len() as u64 + 1, HardState { damage: damage(10, 3), ..hard(4) });
         append(&mut opened, &[Write { hard: damaged, ..write(4, entries(from..=9, 4), from) }]);

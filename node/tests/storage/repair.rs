@@ -25,7 +25,7 @@ fn apply(node: &mut Opened, op: impl Into<group::Op>) {
     let changes = node.machine.take_changes();
     node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
     node.machine.persisted(&changes);
-    node.machine.leave_to_disk(&changes, 0);
+    node.machine.evict(&changes, 0);
 }
 
 /// A short and a long one of each: live job, finished job, and value. `more` bytes make them other records.

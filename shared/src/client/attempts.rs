@@ -32,14 +32,14 @@ const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     start: Instant,
-    pub(super) within: Duration,
+    pub(super) timeout: Duration,
     /// How much longer an attempt that has begun may take.
     grace: Duration,
 }
 
 impl Deadline {
-    pub(super) fn after(within: Duration) -> Deadline {
-        Deadline { start: Instant::now(), within, grace: Duration::ZERO }
+    pub(super) fn after(timeout: Duration) -> Deadline {
+        Deadline { start: Instant::now(), timeout, grace: Duration::ZERO }
     }
 
     pub(super) fn with_grace(self, grace: Duration) -> Deadline {
@@ -47,7 +47,7 @@ impl Deadline {
     }
 
     pub(super) fn left(self) -> Duration {
-        self.within.saturating_sub(self.start.elapsed())
+        self.timeout.saturating_sub(self.start.elapsed())
     }
 }
 
@@ -192,7 +192,7 @@ impl Requester {
             let (route, attempt) = attempts.begin(attempt_max)?;
             let status = match tokio::time::timeout(attempt.limit, make(route, attempt.limit)).await {
                 Ok(Ok(reply)) => {
-                    self.routes.leads(&attempt.address);
+                    self.routes.record_leader(&attempt.address);
                     return Ok(reply);
                 }
                 Ok(Err(status)) => status,
@@ -233,7 +233,7 @@ struct Attempts<'a> {
     /// The nodes that refused the connection since the last one that took it.
     refused_by: BTreeSet<Arc<str>>,
     /// The time limit for each node that has missed one.
-    patience: BTreeMap<Arc<str>, Duration>,
+    timeouts: BTreeMap<Arc<str>, Duration>,
     /// The node that has named a leader in the last attempt, and whether its address may lead to another node next time.
     named_by: Option<(Arc<str>, bool)>,
     /// Why no connection to a node can be made, unless it only does not run.
@@ -252,7 +252,7 @@ impl Attempts<'_> {
             maybe_done: false,
             full: None,
             refused_by: BTreeSet::new(),
-            patience: BTreeMap::new(),
+            timeouts: BTreeMap::new(),
             named_by: None,
             obstacle: None,
             last: String::new(),
@@ -268,7 +268,7 @@ impl Attempts<'_> {
         }
         let route = self.requester.routes.next().map_err(Failed::Final)?;
         let address = Arc::clone(&route.address);
-        let node_timeout = self.patience.get(&address).copied().unwrap_or(attempt_max);
+        let node_timeout = self.timeouts.get(&address).copied().unwrap_or(attempt_max);
         let limit = left.saturating_add(self.deadline.grace).min(node_timeout);
         let started = Instant::now();
         if let Some(listener) = &self.requester.listener {
@@ -281,7 +281,7 @@ impl Attempts<'_> {
     fn end(&mut self, attempt: &Attempt, status: &Status) -> Result<Duration, Failed> {
         let took = attempt.started.elapsed();
         if took >= attempt.node_timeout {
-            self.patience.insert(Arc::clone(&attempt.address), attempt.node_timeout.saturating_mul(2));
+            self.timeouts.insert(Arc::clone(&attempt.address), attempt.node_timeout.saturating_mul(2));
         }
         let earlier = self.last.clone();
         let pause = self.failed(&attempt.address, status)?;
@@ -328,7 +328,7 @@ impl Attempts<'_> {
                 Ok(PAUSE_FULL)
             }
             Verdict::NotSent => {
-                routes.leave(address);
+                routes.record_failure(address);
                 let cause = NotConnected::in_status(status).map(|failure| failure.cause);
                 if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
                     && (named_by.is_some() || self.obstacle.is_none())
@@ -343,7 +343,7 @@ impl Attempts<'_> {
                 Ok(PAUSE)
             }
             Verdict::Unknown => {
-                routes.leave(address);
+                routes.record_failure(address);
                 if status_of_proxy(status).is_some() {
                     routes.reconnect(address);
                 }
@@ -391,22 +391,22 @@ impl Attempts<'_> {
     }
 
     fn report_wait(&mut self) {
-        let Deadline { start, within, .. } = self.deadline;
+        let Deadline { start, timeout, .. } = self.deadline;
         if let Some(on_wait) = self.requester.on_wait
             && !self.is_reported
             && start.elapsed() >= SILENT_WAIT_MAX
         {
             self.is_reported = true;
-            on_wait(&format!("waiting, up to {} s in all: {}", within.as_secs(), self.last));
+            on_wait(&format!("waiting, up to {} s in all: {}", timeout.as_secs(), self.last));
         }
     }
 
     fn out_of_time(&self) -> ClientError {
-        let within = self.deadline.within.as_millis();
+        let timeout = self.deadline.timeout.as_millis();
         let reason = match (self.last.as_str(), &self.obstacle) {
-            ("", _) => format!("no time to ask a node within {within} ms"),
-            (_, Some(obstacle)) => format!("no leader replied within {within} ms; no connection to {obstacle}"),
-            (last, None) => format!("no leader replied within {within} ms; last attempt at {last}"),
+            ("", _) => format!("no time to ask a node within {timeout} ms"),
+            (_, Some(obstacle)) => format!("no leader replied within {timeout} ms; no connection to {obstacle}"),
+            (last, None) => format!("no leader replied within {timeout} ms; last attempt at {last}"),
         };
         match self.full.clone() {
             Some(message) if !self.maybe_done => ClientError::Refused { code: Code::ResourceExhausted, message },

@@ -184,7 +184,7 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
         }
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
-        let frame = gather(first, &mut waiting, &mut pending);
+        let frame = batch(first, &mut waiting, &mut pending);
         let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
         let opened = match whose {
             Whose::Own => {
@@ -257,7 +257,7 @@ async fn exchange(
             next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if takes_calls => match next {
                 Some((_, first)) if first.answer.is_closed() => {}
                 Some((_, first)) if is_stopping => drop(first.answer.send(Err(stopping()))),
-                Some((permit, first)) => permit.send(gather(first, waiting, pending)),
+                Some((permit, first)) => permit.send(batch(first, waiting, pending)),
                 None => return Status::unavailable("the stream of calls broke"),
             },
             _ = idle_checks.tick(), if matches!(whose, Whose::Forwarded) && pending.callers.is_empty() => {
@@ -276,7 +276,7 @@ fn stopping() -> Status {
 }
 
 /// Puts the first call and those that wait behind it into a frame.
-fn gather(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::ForwardFrame {
+fn batch(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::ForwardFrame {
     let mut bytes = first.content.bytes();
     let mut frame = wire::ForwardFrame::default();
     pending.add(&mut frame, first);

@@ -74,7 +74,7 @@ impl Client {
     }
 
     pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {
-        let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.within).await?);
+        let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.timeout).await?);
         let client = self.of_groups(groups);
         let attempt_max = wait(claim) + client.attempt_max();
         reply_to::<ClaimRequest>(client.call_with(claim.clone().into_call(), deadline.left(), attempt_max).await?)
@@ -85,7 +85,7 @@ impl Client {
         &self,
         claim: ClaimRequest,
         after_index: u64,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<bool, ClientError> {
         let end = Deadline::after(wait(&claim));
         let attempt = |route: Route, limit| {
@@ -93,7 +93,7 @@ impl Client {
             let request = self.request(AwaitJobsRequest { claim, after_index }, limit);
             async move { jobs(route.channel).await_jobs(request).await.map(Response::into_inner) }
         };
-        let reply = self.requester.attempt(Deadline::after(within), within, Repeat::Allowed, attempt).await;
+        let reply = self.requester.attempt(Deadline::after(timeout), timeout, Repeat::Allowed, attempt).await;
         reply.map(|reply| reply.available).map_err(|failed| ClientError::from(failed).before_sending())
     }
 }

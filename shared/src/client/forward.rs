@@ -45,10 +45,10 @@ impl Client {
 
     /// Lets the next request to the group of this client begin at this address.
     pub fn expect_leader(&self, address: &str) {
-        self.requester.routes.leads(address);
+        self.requester.routes.record_leader(address);
     }
 
-    /// Passes a request to the leader of the group of this client. It looks for the leader for `within`; an attempt that has begun
+    /// Passes a request to the leader of the group of this client. It looks for the leader for `timeout`; an attempt that has begun
     /// may take `grace` longer. An operation is not sent again if its outcome is unknown.
     ///
     /// # Errors
@@ -57,10 +57,10 @@ impl Client {
         &self,
         method: Method,
         message: &impl Message,
-        within: Duration,
+        timeout: Duration,
         grace: Duration,
     ) -> Result<Rep, ClientError> {
-        decode_reply(self.forward_alone(&self.forward_request(method, message), within, grace).await?)
+        decode_reply(self.forward_alone(&self.forward_request(method, message), timeout, grace).await?)
     }
 
     /// As [`Client::forward`], for a request that is complete.
@@ -68,7 +68,7 @@ impl Client {
     pub async fn forward_alone(
         &self,
         request: &ForwardRequest,
-        within: Duration,
+        timeout: Duration,
         grace: Duration,
     ) -> Result<Bytes, ClientError> {
         let attempt = |route: Route, limit| {
@@ -78,8 +78,10 @@ impl Client {
         };
         let repeat =
             if request.method() == Method::Call && !request.predict { Repeat::Forbidden } else { Repeat::Allowed };
-        let reply =
-            self.requester.attempt(Deadline::after(within).with_grace(grace), within + grace, repeat, attempt).await?;
+        let reply = self
+            .requester
+            .attempt(Deadline::after(timeout).with_grace(grace), timeout + grace, repeat, attempt)
+            .await?;
         Ok(reply.message)
     }
 
@@ -88,7 +90,7 @@ impl Client {
     pub async fn forward_read(
         &self,
         request: &ForwardRequest,
-        within: Duration,
+        timeout: Duration,
         grace: Duration,
     ) -> Result<Bytes, ClientError> {
         let attempt = |route: Route, _| async move {
@@ -99,11 +101,11 @@ impl Client {
                 _ => Err(Status::internal("expected the reply to a read, got that to an operation")),
             }
         };
-        let deadline = Deadline::after(within).with_grace(grace);
-        match self.requester.attempt(deadline, within + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
+        let deadline = Deadline::after(timeout).with_grace(grace);
+        match self.requester.attempt(deadline, timeout + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
             // The leader may run a release whose stream takes no reads. If it is far away, its refusal has used up the deadline.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => {
-                Box::pin(self.forward_alone(request, within, grace)).await
+                Box::pin(self.forward_alone(request, timeout, grace)).await
             }
             reply => reply,
         }
@@ -128,7 +130,7 @@ impl Client {
     pub async fn forward_call(
         &self,
         request: &call::Request,
-        (within, grace): (Duration, Duration),
+        (timeout, grace): (Duration, Duration),
         is_not_done: fn(&Status) -> bool,
     ) -> Result<Result<Outcome, Status>, ClientError> {
         let attempt = |route: Route, _| async move {
@@ -142,8 +144,8 @@ impl Client {
                 outcome => Ok(Ok(outcome)),
             }
         };
-        let deadline = Deadline::after(within).with_grace(grace);
-        Ok(self.requester.attempt(deadline, within + grace, Repeat::Forbidden, attempt).await?)
+        let deadline = Deadline::after(timeout).with_grace(grace);
+        Ok(self.requester.attempt(deadline, timeout + grace, Repeat::Forbidden, attempt).await?)
     }
 
     /// Reads for the caller of this client.

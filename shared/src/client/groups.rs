@@ -50,12 +50,12 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn group_count(&self, within: Duration) -> Result<usize, ClientError> {
+    pub async fn group_count(&self, timeout: Duration) -> Result<usize, ClientError> {
         if self.has_one_group() {
             return Ok(1);
         }
         let one = async {
-            self.sessions.keep(self.open_session(Deadline::after(within)).await?);
+            self.sessions.keep(self.open_session(Deadline::after(timeout)).await?);
             Ok(1)
         };
         self.one_or_several(one, |count| async move { Ok(count) }).await
@@ -65,12 +65,12 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn deliver(&self, request: DeliverRequest, within: Duration) -> Result<(), ClientError> {
+    pub async fn deliver(&self, request: DeliverRequest, timeout: Duration) -> Result<(), ClientError> {
         let attempt = |route: Route, limit| {
             let request = self.request(request.clone(), limit);
             async move { GroupsClient::new(route.channel).deliver(request).await.map(drop) }
         };
-        Ok(self.requester.attempt(Deadline::after(within), ATTEMPT_MAX, Repeat::Allowed, attempt).await?)
+        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_MAX, Repeat::Allowed, attempt).await?)
     }
 
     /// Whether it is known that there is nothing to route.
@@ -126,7 +126,7 @@ impl Client {
     /// Executes an operation in its groups.
     pub(super) fn route(&self, request: Request, deadline: Deadline) -> BoxFuture<'_, Result<Outcome, ClientError>> {
         Box::pin(async move {
-            let one = async { self.call_with(request.clone(), deadline.within, ATTEMPT_MAX).await };
+            let one = async { self.call_with(request.clone(), deadline.timeout, ATTEMPT_MAX).await };
             self.one_or_several(one, |count| self.call_groups(&request, count, deadline)).await
         })
     }

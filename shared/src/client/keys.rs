@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// A node that does not answer within this time is left for the next one.
-const NODE_WITHIN: Duration = Duration::from_secs(6);
+const NODE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Most keys in one reply of [`Keys::read_all`].
 const PAGE_KEYS: i64 = 10_000;
@@ -439,6 +439,6 @@ impl Keys {
 }
 
 async fn in_time<T>(reply: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    let late = |_| Status::deadline_exceeded(format!("no reply within {} s", NODE_WITHIN.as_secs()));
-    timeout(NODE_WITHIN, reply).await.map_err(late)?.map(Response::into_inner)
+    let late = |_| Status::deadline_exceeded(format!("no reply within {} s", NODE_TIMEOUT.as_secs()));
+    timeout(NODE_TIMEOUT, reply).await.map_err(late)?.map(Response::into_inner)
 }

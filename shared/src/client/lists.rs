@@ -43,8 +43,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn list(&self, request: ListRequest, within: Duration) -> Result<ListReply, ClientError> {
-        let deadline = Deadline::after(within);
+    pub async fn list(&self, request: ListRequest, timeout: Duration) -> Result<ListReply, ClientError> {
+        let deadline = Deadline::after(timeout);
         let reply = self.slice(&request, deadline).await?;
         if !(request.summary && reply.more && reply.applied == 0) {
             return Ok(reply);
@@ -53,16 +53,16 @@ impl Client {
         Ok(ListReply { summary: Some(self.summarize(request, deadline.left()).await?), ..ListReply::default() })
     }
 
-    /// Counts the matching jobs. After `within`, it finishes the current page and sets `incomplete`.
+    /// Counts the matching jobs. After `timeout`, it finishes the current page and sets `incomplete`.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn summarize(&self, request: ListRequest, within: Duration) -> Result<JobSummary, ClientError> {
-        let deadline = Deadline::after(within);
+    pub async fn summarize(&self, request: ListRequest, timeout: Duration) -> Result<JobSummary, ClientError> {
+        let deadline = Deadline::after(timeout);
         let until_deadline =
             |_: &ListReply| if deadline.left().is_zero() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         let request = ListRequest { summary: true, min_index: 0, ..request };
-        Ok(self.search(request, within, until_deadline).await?.summary.unwrap_or_default())
+        Ok(self.search(request, timeout, until_deadline).await?.summary.unwrap_or_default())
     }
 
     /// Searches until the page is full or no job is left. With `summary`, counts all matching jobs instead.

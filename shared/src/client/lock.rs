@@ -3,7 +3,7 @@
 //! A client that holds the lock `NAME`, or waits for it, has a key below `NAME/` with a key lease. The oldest keys hold the lock,
 //! and the revision that created a key is its fencing token.
 //!
-//! Law: a lease counts from when the request that renewed it was sent. So the holder learns of its loss before another one can hold.
+//! Invariant: a lease counts from when the request that renewed it was sent. So the holder learns of its loss before another one can hold.
 
 use std::time::{Duration, Instant};
 
@@ -181,9 +181,9 @@ impl Lock {
     }
 
     /// Waits until a key is deleted after a revision, the watch fails, or the time is up.
-    async fn next_deletion(&self, keys: KeyRange, after: i64, within: Duration) {
+    async fn next_deletion(&self, keys: KeyRange, after: i64, time_limit: Duration) {
         let deletions = pb::WatchCreateRequest { filters: vec![FilterType::Noput.into()], ..keys.watch(after + 1) };
-        if timeout(within, self.keys.changed(deletions)).await == Ok(false) {
+        if timeout(time_limit, self.keys.changed(deletions)).await == Ok(false) {
             sleep(PAUSE).await;
         }
     }
@@ -220,11 +220,11 @@ impl Lock {
             }
             // A higher limit would need a watch for each of that many predecessors, so its waiters watch the whole queue.
             let ahead = if limit == 1 { self.predecessor(&oldest, token).await } else { None };
-            let within = if on_wait.is_some() { SILENT_WAIT_MAX } else { WATCH_MAX };
+            let timeout = if on_wait.is_some() { SILENT_WAIT_MAX } else { WATCH_MAX };
             self.next_deletion(
                 ahead.unwrap_or_else(|| queue.clone()),
                 holders.header.unwrap_or_default().revision,
-                within,
+                timeout,
             )
             .await;
         }

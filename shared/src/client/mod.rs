@@ -7,7 +7,7 @@
 //!
 //! [`Client`] is for jobs and members, [`Keys`] and [`Lock`] are for coordination.
 //!
-//! Laws:
+//! Invariants:
 //! - each call ends by its deadline, plus the time of one wake-up;
 //! - the error says which of three things happened: nothing was done ([`ClientError::NotDone`]), the request was
 //!   refused ([`ClientError::Refused`]), or the outcome is unknown ([`ClientError::Unknown`]). The last is never
@@ -190,11 +190,11 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn call<O: OperationRequest>(&self, request: O, within: Duration) -> Result<O::Reply, ClientError> {
+    pub async fn call<O: OperationRequest>(&self, request: O, timeout: Duration) -> Result<O::Reply, ClientError> {
         let outcome = if self.has_one_group() {
-            self.call_with(request.into_call(), within, ATTEMPT_MAX)
+            self.call_with(request.into_call(), timeout, ATTEMPT_MAX)
         } else {
-            self.route(request.into_call(), Deadline::after(within))
+            self.route(request.into_call(), Deadline::after(timeout))
         };
         reply_to::<O>(outcome.await?)
     }
@@ -203,8 +203,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn submit(&self, job: wire::NewJob, within: Duration) -> Result<wire::Submitted, ClientError> {
-        let reply = self.call(wire::SubmitRequest { job: Some(job), session: None }, within).await?;
+    pub async fn submit(&self, job: wire::NewJob, timeout: Duration) -> Result<wire::Submitted, ClientError> {
+        let reply = self.call(wire::SubmitRequest { job: Some(job), session: None }, timeout).await?;
         warn_of_expiry(reply.job.as_slice());
         reply.job.ok_or_else(|| ClientError::Unknown("the node replied without a job".into()))
     }
@@ -216,9 +216,9 @@ impl Client {
     pub async fn submit_bulk(
         &self,
         jobs: Vec<wire::NewJob>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Vec<wire::Submitted>, ClientError> {
-        let reply = self.call(wire::SubmitBulkRequest { jobs, session: None }, within).await?;
+        let reply = self.call(wire::SubmitBulkRequest { jobs, session: None }, timeout).await?;
         warn_of_expiry(&reply.jobs);
         Ok(reply.jobs)
     }
@@ -230,9 +230,9 @@ impl Client {
     pub async fn heartbeat(
         &self,
         request: wire::HeartbeatLeasesRequest,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::HeartbeatLeasesReply, ClientError> {
-        self.call(request, within).await
+        self.call(request, timeout).await
     }
 
     /// Completes a job.
@@ -244,26 +244,26 @@ impl Client {
         job: JobId,
         token: LeaseToken,
         result: Bytes,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::Settled, ClientError> {
         let lease = Some(wire::LeaseRef { job: job.0, token: token.0 });
-        first(self.ack_all(vec![wire::Ack { lease, result }], within).await?)
+        first(self.ack_all(vec![wire::Ack { lease, result }], timeout).await?)
     }
 
     /// Completes many jobs and returns an outcome for each.
     ///
     /// # Errors
     /// See [`ClientError`]; a stale lease is part of the reply.
-    pub async fn ack_all(&self, acks: Vec<wire::Ack>, within: Duration) -> Result<Vec<wire::Settled>, ClientError> {
-        Ok(self.call(wire::AckRequest { acks, session: None }, within).await?.settled)
+    pub async fn ack_all(&self, acks: Vec<wire::Ack>, timeout: Duration) -> Result<Vec<wire::Settled>, ClientError> {
+        Ok(self.call(wire::AckRequest { acks, session: None }, timeout).await?.settled)
     }
 
     /// Reports that an attempt at a job has failed.
     ///
     /// # Errors
     /// See [`ClientError`]; a stale lease is part of the reply.
-    pub async fn fail(&self, failure: wire::Failure, within: Duration) -> Result<wire::Settled, ClientError> {
-        first(self.call(wire::FailRequest { failures: vec![failure], session: None }, within).await?.settled)
+    pub async fn fail(&self, failure: wire::Failure, timeout: Duration) -> Result<wire::Settled, ClientError> {
+        first(self.call(wire::FailRequest { failures: vec![failure], session: None }, timeout).await?.settled)
     }
 
     /// Gives a job back that the worker does not finish now, to run again after `delay_ms`. The attempt does not count.
@@ -274,51 +274,53 @@ impl Client {
         &self,
         lease: wire::LeaseRef,
         delay_ms: u64,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::Settled, ClientError> {
-        first(self.call(wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None }, within).await?.settled)
+        first(self.call(wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None }, timeout).await?.settled)
     }
 
     /// Cancels a job.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn cancel(&self, id: JobId, within: Duration) -> Result<wire::CancelReply, ClientError> {
-        self.call(wire::CancelRequest { id: id.0, session: None }, within).await
+    pub async fn cancel(&self, id: JobId, timeout: Duration) -> Result<wire::CancelReply, ClientError> {
+        self.call(wire::CancelRequest { id: id.0, session: None }, timeout).await
     }
 
     /// Makes a job that waits available now, or puts one that has failed back into its queue.
     ///
     /// # Errors
     /// See [`ClientError`]; a job that is running or finished is part of the reply.
-    pub async fn retry(&self, id: JobId, within: Duration) -> Result<wire::RetryReply, ClientError> {
-        self.call(wire::RetryRequest { id: id.0, ..Default::default() }, within).await
+    pub async fn retry(&self, id: JobId, timeout: Duration) -> Result<wire::RetryReply, ClientError> {
+        self.call(wire::RetryRequest { id: id.0, ..Default::default() }, timeout).await
     }
 
     /// Pauses a queue: workers get none of its jobs until it is resumed.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn pause_queue(&self, queue: &str, within: Duration) -> Result<wire::PauseQueueReply, ClientError> {
-        self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: true, session: None }, within).await
+    pub async fn pause_queue(&self, queue: &str, timeout: Duration) -> Result<wire::PauseQueueReply, ClientError> {
+        self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: true, session: None }, timeout).await
     }
 
     /// Resumes a paused queue.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn resume_queue(&self, queue: &str, within: Duration) -> Result<wire::PauseQueueReply, ClientError> {
-        self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, within).await
+    pub async fn resume_queue(&self, queue: &str, timeout: Duration) -> Result<wire::PauseQueueReply, ClientError> {
+        self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, timeout).await
     }
 
     /// Executes an operation in the group of this client. It is boxed, so that it is compiled once for all operations and crates.
     fn call_with(
         &self,
         request: wire::call::Request,
-        within: Duration,
+        timeout: Duration,
         attempt_max: Duration,
     ) -> BoxFuture<'_, Result<wire::answer::Outcome, ClientError>> {
-        Box::pin(self.in_session(within, attempt_max, move |route, session| self.send(route, request.clone(), session)))
+        Box::pin(
+            self.in_session(timeout, attempt_max, move |route, session| self.send(route, request.clone(), session)),
+        )
     }
 
     /// One attempt at a call of a session.
@@ -337,11 +339,11 @@ impl Client {
     /// used, but only if no earlier attempt can have been done.
     async fn in_session<Rep, Fut: Future<Output = Result<Rep, Status>>>(
         &self,
-        within: Duration,
+        timeout: Duration,
         attempt_max: Duration,
         send: impl Fn(Route, wire::SessionCall) -> Fut,
     ) -> Result<Rep, ClientError> {
-        let deadline = Deadline::after(within);
+        let deadline = Deadline::after(timeout);
         loop {
             let session = match self.sessions.take() {
                 Some(session) => session,

@@ -1,6 +1,6 @@
 //! Requests of an operator to the leader: to list, add and remove members, to transfer leadership, and to manage users.
 //!
-//! Law: a change that may have been made is never sent again. Its outcome is then unknown until the members are listed.
+//! Invariant: a change that may have been made is never sent again. Its outcome is then unknown until the members are listed.
 
 use std::time::Duration;
 
@@ -23,9 +23,10 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn members(&self, within: Duration) -> Result<wire::MembersReply, ClientError> {
+    pub async fn members(&self, timeout: Duration) -> Result<wire::MembersReply, ClientError> {
         let request = wire::MembersRequest {};
-        let reply = self.ask(within, Repeat::Allowed, request, |c, r| async move { admin(c).members(r).await }).await?;
+        let reply =
+            self.ask(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).members(r).await }).await?;
         self.requester.routes.learn(reply.members.iter().map(|member| member.api.as_str()));
         Ok(reply)
     }
@@ -37,18 +38,18 @@ impl Client {
     pub async fn add_member(
         &self,
         request: wire::AddMemberRequest,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::ChangeReply, ClientError> {
-        self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
+        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
     }
 
     /// Begins to remove a member.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn remove_member(&self, node: u64, within: Duration) -> Result<wire::ChangeReply, ClientError> {
+    pub async fn remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
         let request = wire::RemoveMemberRequest { node };
-        self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
+        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
     }
 
     /// Transfers leadership to another node.
@@ -58,10 +59,10 @@ impl Client {
     pub async fn transfer_leadership(
         &self,
         node: u64,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::TransferLeadershipReply, ClientError> {
         let request = wire::TransferLeadershipRequest { node };
-        self.ask(within, Repeat::Forbidden, request, |c, r| async move { admin(c).transfer_leadership(r).await }).await
+        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).transfer_leadership(r).await }).await
     }
 
     /// Changes the placement table of a cluster with several groups.
@@ -71,10 +72,10 @@ impl Client {
     pub async fn place(
         &self,
         change: wire::place_request::Change,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::PlaceReply, ClientError> {
         let request = wire::PlaceRequest { change: Some(change) };
-        self.ask(within, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await }).await
+        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await }).await
     }
 
     /// Takes the first step to continue a group that has lost its quorum.
@@ -84,19 +85,19 @@ impl Client {
     pub async fn announce_recovery(
         &self,
         request: wire::RecoverRequest,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::PlaceReply, ClientError> {
         let announce = |c, r| async move { GroupsClient::new(c).announce_recovery(r).await };
-        self.ask(within, Repeat::Forbidden, request, announce).await
+        self.ask(timeout, Repeat::Forbidden, request, announce).await
     }
 
     /// Lists the users.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn users(&self, within: Duration) -> Result<wire::UsersReply, ClientError> {
+    pub async fn users(&self, timeout: Duration) -> Result<wire::UsersReply, ClientError> {
         let users = |c, r| async move { AccessClient::new(c).max_decoding_message_size(usize::MAX).users(r).await };
-        self.ask(within, Repeat::Allowed, wire::UsersRequest {}, users).await
+        self.ask(timeout, Repeat::Allowed, wire::UsersRequest {}, users).await
     }
 
     /// Changes a user or its tokens.
@@ -106,9 +107,9 @@ impl Client {
     pub async fn change_user(
         &self,
         request: wire::ChangeUserRequest,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<wire::ChangeUserReply, ClientError> {
-        self.ask(within, Repeat::Forbidden, request, |c, r| async move { AccessClient::new(c).change_user(r).await })
+        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { AccessClient::new(c).change_user(r).await })
             .await
     }
 
@@ -116,7 +117,7 @@ impl Client {
     /// and its outcome would be unknown; a new one is refused, and then nothing was done.
     pub(super) async fn ask<Req, Rep, Rpc, Fut>(
         &self,
-        within: Duration,
+        timeout: Duration,
         repeat: Repeat,
         request: Req,
         rpc: Rpc,
@@ -134,7 +135,7 @@ impl Client {
                 reply.await.map(Response::into_inner)
             }
         };
-        let deadline = Deadline::after(within);
+        let deadline = Deadline::after(timeout);
         if repeat == Repeat::Forbidden {
             self.skip_silent_nodes(deadline).await?;
         }

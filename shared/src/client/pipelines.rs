@@ -65,13 +65,13 @@ impl Client {
     pub async fn retry_with_dependents(
         &self,
         request: wire::RetryRequest,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(wire::RetryReply, Revived), ClientError> {
         let begin = |mut service: BulkActionsClient<Channel>| async move {
             let retry = Some(request);
             service.retry_dependents(wire::RetryDependentsRequest { parents: Vec::new(), progress: true, retry }).await
         };
-        let mut reply = match self.follow_action(begin, within, |_| ()).await {
+        let mut reply = match self.follow_action(begin, timeout, |_| ()).await {
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => wire::BulkReply::default(),
             reply => reply?,
         };
@@ -79,11 +79,11 @@ impl Client {
             return Ok((own, Revived::of(reply)));
         }
         // The node runs an earlier release, and has done nothing.
-        let own = self.call(wire::RetryRequest { keep_waiting: true, ..request }, within).await?;
+        let own = self.call(wire::RetryRequest { keep_waiting: true, ..request }, timeout).await?;
         if !own.frees_dependents() {
             return Ok((own, Revived::default()));
         }
-        match self.retry_dependents(&[JobId(request.id)], within).await {
+        match self.retry_dependents(&[JobId(request.id)], timeout).await {
             Ok(revived) => Ok((own, revived)),
             Err(error) => Err(ClientError::Unknown(format!("it was retried, but not all its dependents: {error}"))),
         }
@@ -91,20 +91,20 @@ impl Client {
 
     /// Retries the jobs that were cancelled because these jobs had failed, then their dependents, and so on. Each waits for its parents
     /// again; one that still has a failed parent stays cancelled. For a user with limited queues, only those queues are
-    /// searched. `within` limits how long the node may be silent.
+    /// searched. `timeout` limits how long the node may be silent.
     ///
     /// # Errors
     /// See [`ClientError`]. Some may have been retried, and the call can be repeated.
-    pub async fn retry_dependents(&self, parents: &[JobId], within: Duration) -> Result<Revived, ClientError> {
+    pub async fn retry_dependents(&self, parents: &[JobId], timeout: Duration) -> Result<Revived, ClientError> {
         let begin = |mut service: BulkActionsClient<Channel>| async move {
             let parents = parents.iter().map(|id| id.0).collect();
             service.retry_dependents(wire::RetryDependentsRequest { parents, progress: true, retry: None }).await
         };
-        match self.follow_action(begin, within, |_| ()).await {
+        match self.follow_action(begin, timeout, |_| ()).await {
             Ok(reply) => Ok(Revived::of(reply)),
             // The node runs an earlier release.
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
-                self.retry_dependents_with(parents, within, |retry| self.call(retry, within)).await
+                self.retry_dependents_with(parents, timeout, |retry| self.call(retry, timeout)).await
             }
             Err(error) => Err(error),
         }
@@ -117,7 +117,7 @@ impl Client {
     pub async fn retry_dependents_with<Retry: Future<Output = Result<wire::RetryReply, ClientError>>>(
         &self,
         parents: &[JobId],
-        within: Duration,
+        timeout: Duration,
         retry: impl Fn(wire::RetryRequest) -> Retry,
     ) -> Result<Revived, ClientError> {
         let (mut waiting, mut own_names) = (BTreeMap::<String, Vec<u64>>::new(), BTreeMap::new());
@@ -125,15 +125,15 @@ impl Client {
         let states = [wire::JobState::Cancelled, wire::JobState::Blocked].map(Into::into).into();
         let request =
             wire::ListRequest { states, limit: 1000, allow_empty: true, before_ms: Some(0), ..Default::default() };
-        let groups = GroupSet::all(self.group_count(within).await?);
+        let groups = GroupSet::all(self.group_count(timeout).await?);
         let mut requests = Vec::from_iter(groups.iter().map(|group| (group, request.clone())));
         while let Some((group, request)) = requests.pop() {
-            let page = match self.of(group).list_group(request.clone(), Deadline::after(within)).await {
+            let page = match self.of(group).list_group(request.clone(), Deadline::after(timeout)).await {
                 // A leader of an earlier release wants the name of a queue.
                 Err(ClientError::Refused { code: Code::PermissionDenied, .. }) if request.queue.is_empty() => {
                     let mut queues = BTreeSet::new();
                     for id in parents {
-                        queues.extend(self.get(*id, 0, within).await?.job.map(|job| job.queue));
+                        queues.extend(self.get(*id, 0, timeout).await?.job.map(|job| job.queue));
                     }
                     requests.extend(
                         queues.into_iter().map(|queue| (group, wire::ListRequest { queue, ..request.clone() })),
@@ -154,7 +154,7 @@ impl Client {
         let mut level = parents.iter().map(|id| format!("job {id}")).collect_set();
         if waiting.keys().any(|name| name.starts_with("batch ")) {
             for id in parents {
-                level.extend(self.get(*id, 0, within).await?.job.iter().flat_map(wire::Job::awaited_as));
+                level.extend(self.get(*id, 0, timeout).await?.job.iter().flat_map(wire::Job::awaited_as));
             }
         }
         let mut revived = Revived::default();

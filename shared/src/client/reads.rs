@@ -32,10 +32,10 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn get(&self, id: JobId, min_index: u64, within: Duration) -> Result<wire::GetReply, ClientError> {
+    pub async fn get(&self, id: JobId, min_index: u64, timeout: Duration) -> Result<wire::GetReply, ClientError> {
         let request = wire::GetRequest { id: id.0, min_index, wait_ms: 0 };
         self.of_job(id)
-            .read_as(Method::Get, request, Deadline::after(within), |mut c, r| async move { c.get(r).await })
+            .read_as(Method::Get, request, Deadline::after(timeout), |mut c, r| async move { c.get(r).await })
             .await
     }
 
@@ -79,8 +79,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn schedules(&self, name: &str, within: Duration) -> Result<wire::SchedulesReply, ClientError> {
-        let deadline = Deadline::after(within);
+    pub async fn schedules(&self, name: &str, timeout: Duration) -> Result<wire::SchedulesReply, ClientError> {
+        let deadline = Deadline::after(timeout);
         let request = || wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
         self.read_queue("", |client| {
             client.read_as(Method::Schedules, request(), deadline, |mut c, r| async move { c.schedules(r).await })
@@ -92,8 +92,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn limits(&self, within: Duration) -> Result<wire::LimitsReply, ClientError> {
-        let deadline = Deadline::after(within);
+    pub async fn limits(&self, timeout: Duration) -> Result<wire::LimitsReply, ClientError> {
+        let deadline = Deadline::after(timeout);
         let request = wire::LimitsRequest::default();
         self.read_queue("", |client| {
             client.read_as(Method::Limits, request, deadline, |mut c, r| async move { c.limits(r).await })
@@ -105,8 +105,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn workers(&self, within: Duration) -> Result<wire::WorkersReply, ClientError> {
-        let deadline = Deadline::after(within);
+    pub async fn workers(&self, timeout: Duration) -> Result<wire::WorkersReply, ClientError> {
+        let deadline = Deadline::after(timeout);
         let request = wire::WorkersRequest::default();
         self.read_queue("", |client| {
             client.read_as(Method::Workers, request, deadline, |mut c, r| async move { c.workers(r).await })

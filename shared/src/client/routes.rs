@@ -129,7 +129,7 @@ impl Routes {
     }
 
     /// Records that a node decided a request: it is the leader.
-    pub(super) fn leads(&self, address: &str) {
+    pub(super) fn record_leader(&self, address: &str) {
         let mut known = self.lock();
         let guess = known.guesses.entry(self.group).or_default();
         if guess.leader.as_deref() != Some(address) {
@@ -158,7 +158,7 @@ impl Routes {
     }
 
     /// Records that a node did not answer: the next attempt goes to another one.
-    pub(super) fn leave(&self, asked: &str) {
+    pub(super) fn record_failure(&self, asked: &str) {
         let mut known = self.lock();
         let guess = known.guesses.entry(self.group).or_default();
         if guess.leader.as_deref() == Some(asked) {

@@ -122,7 +122,7 @@ impl Handler {
             _ if secret_file.as_ref().is_some_and(|file| url.is_none() || file.is_relative()) => {
                 Err("secret_file needs a handler with a url, and an absolute path")
             }
-            _ if working_directory.as_ref().is_some_and(|folder| folder.is_relative()) => {
+            _ if working_directory.as_ref().is_some_and(|directory| directory.is_relative()) => {
                 Err("working_directory needs an absolute path")
             }
             _ if env.values().chain(headers.values()).any(is_in_relative_file) => Err("file needs an absolute path"),

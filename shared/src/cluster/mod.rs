@@ -48,7 +48,7 @@
 //! the others have lost. If one of them cannot start, give it `joins = true` in the file of every node, and add it later. The
 //! election waits for such a node for ten election timeouts.
 //!
-//! Laws: node ids and names are unique, no address is used twice, addresses are loopback unless there is TLS or two lines allow others (a name
+//! Invariants: node ids and names are unique, no address is used twice, addresses are loopback unless there is TLS or two lines allow others (a name
 //! is checked when it is looked up), a handler has one of `command`, `url` and `external`, and an unknown key is an error (a misspelt limit that is silently ignored is
 //! worse than a refusal). Each error names the file and the line.
 

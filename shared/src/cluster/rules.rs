@@ -198,18 +198,22 @@ impl ClusterFile {
             }
         }
         let GroupSettings { count, replicas, replace_after_s, sessions_need_group: _ } = self.groups;
-        for (name, value, most) in [
+        for (name, value, maximum) in [
             ("count", count, GROUPS_MAX),
             ("replicas", replicas, 9),
             ("replace_after_s", replace_after_s as usize, 31_536_000),
         ] {
-            if !(1..=most).contains(&value) {
-                mistakes.add(&["groups"], &[name], format!("groups: expected {name} from 1 to {most}, got {value}"));
+            if !(1..=maximum).contains(&value) {
+                mistakes.add(&["groups"], &[name], format!("groups: expected {name} from 1 to {maximum}, got {value}"));
             }
         }
-        for (name, value, least, most) in self.keys.ranges() {
-            if !(least..=most).contains(&value) {
-                mistakes.add(&["keys"], &[name], format!("keys: expected {name} from {least} to {most}, got {value}"));
+        for (name, value, minimum, maximum) in self.keys.ranges() {
+            if !(minimum..=maximum).contains(&value) {
+                mistakes.add(
+                    &["keys"],
+                    &[name],
+                    format!("keys: expected {name} from {minimum} to {maximum}, got {value}"),
+                );
             }
         }
         if self.keys.token_ttl_s == 0 {

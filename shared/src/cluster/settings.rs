@@ -286,19 +286,19 @@ impl KeySettings {
 
     /// Each setting with a range: its name, its value, and the least and the greatest one.
     pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 11] {
-        let most = u64::from(u32::MAX);
+        let maximum = u64::from(u32::MAX);
         [
-            ("store_mb", self.store_mb, 1, most),
+            ("store_mb", self.store_mb, 1, maximum),
             ("celery_percent", self.celery_percent.into(), 1, 100),
             // A request must fit into a message between nodes.
             ("request_bytes_max", self.request_bytes_max as u64, 1 << 10, 5 << 20),
-            ("reply_bytes_max", self.reply_bytes_max as u64, self.request_bytes_max as u64, most),
+            ("reply_bytes_max", self.reply_bytes_max as u64, self.request_bytes_max as u64, maximum),
             ("txn_operations_max", self.txn_operations_max as u64, 1, 100_000),
-            ("streams_max", self.streams_max.into(), 1, most),
-            ("connections_max", self.connections_max as u64, 4, most),
-            ("ping_every_s", self.ping_every_s.into(), 1, most),
-            ("ping_within_s", self.ping_within_s.into(), 1, most),
-            ("progress_every_s", self.progress_every_s.into(), 1, most),
+            ("streams_max", self.streams_max.into(), 1, maximum),
+            ("connections_max", self.connections_max as u64, 4, maximum),
+            ("ping_every_s", self.ping_every_s.into(), 1, maximum),
+            ("ping_within_s", self.ping_within_s.into(), 1, maximum),
+            ("progress_every_s", self.progress_every_s.into(), 1, maximum),
             ("bcrypt_cost", self.bcrypt_cost.into(), 4, 31),
         ]
     }

@@ -177,7 +177,7 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
         _ => "2000",
     };
     for (option, value, _) in SETTINGS {
-        // Some values break a law.
+        // Some values break an invariant.
         let changed = load(option, values(value)).map_or_else(|error| error, |file| file.to_toml());
         assert!(!changed.contains("unknown field") && !changed.contains("invalid type"), "{option}: {changed}");
         assert_ne!(changed, load("allow-remote", "false").unwrap().to_toml(), "{option}");
@@ -221,8 +221,8 @@ fn a_mistake_has_the_line_of_its_setting_whatever_else_has_that_word() {
     let node = "[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'\n";
     let rest =
         "[handlers.count]\ncommand = ['wc'] # keep_finished, tick_ms, id = 1, election_min_ms, 127.0.0.1:1, echo\n";
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("cluster.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("cluster.toml");
     for wrong in [
         "[groups]\ncount = 0 # here\n",
         "[jobs]\nkeep_finished_days = 0 # here\nkeep_finished = 5\n",

@@ -69,7 +69,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn a_damaged_request_is_read_as_prost_reads_it(changes in prop::collection::vec(any::<(usize, u8)>(), 0..4)) {
+    fn a_corrupt_request_is_read_as_prost_reads_it(changes in prop::collection::vec(any::<(usize, u8)>(), 0..4)) {
         let job = NewJob { handler: "h".into(), after: vec![After::default()], events: vec!["e".into()], ..Default::default() };
         let mut bytes = bulk(3, job).encode_to_vec();
         for (place, byte) in changes {

@@ -117,14 +117,14 @@ fn limit_under(root: &Path) -> Option<u64> {
         let (_, group) = line.split_once(':')?;
         let (controllers, path) = group.split_once(':')?;
         // Above `memory.high`, the kernel throttles a process.
-        let (folder, files) = match controllers {
+        let (directory, files) = match controllers {
             "" => ("", &["memory.max", "memory.high"][..]),
             "memory" => ("/memory", &["memory.limit_in_bytes"][..]),
             _ => return None,
         };
-        let paths = Path::new(path)
-            .ancestors()
-            .flat_map(|group| files.iter().map(move |file| format!("sys/fs/cgroup{folder}{}/{file}", group.display())));
+        let paths = Path::new(path).ancestors().flat_map(|group| {
+            files.iter().map(move |file| format!("sys/fs/cgroup{directory}{}/{file}", group.display()))
+        });
         paths.filter_map(|path| number(&read(&path))).min()
     });
     group.chain(bytes_in(&info, "MemTotal:")).chain(address_space.and_then(number)).min()

@@ -41,9 +41,9 @@ pub fn open_files_limit() -> Option<u64> {
 /// The system refuses; the limit has not changed.
 pub fn raise_open_files_limit() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);
-    let most = limit.maximum.into_iter().chain(OPEN_FILES_MAX).min();
-    if limit.current.unwrap_or(u64::MAX) < most.unwrap_or(u64::MAX) {
-        setrlimit(Resource::Nofile, Rlimit { current: most, ..limit })?;
+    let maximum = limit.maximum.into_iter().chain(OPEN_FILES_MAX).min();
+    if limit.current.unwrap_or(u64::MAX) < maximum.unwrap_or(u64::MAX) {
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, ..limit })?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::{
     process::{self, Child, Command, Stdio},
 };
 
-use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
+use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
 
 use super::*;
 
@@ -21,10 +21,10 @@ fn a_process_keeps_its_start_through_exec_and_has_ended_as_a_zombie() {
     let (pid, mut stdin) = (child.id(), child.stdin.take().unwrap());
     let start = started(pid).unwrap();
     io::Write::write_all(&mut stdin, b"\n").unwrap();
-    block_for("exec", WITHIN, || wanted(program(pid), |name| name.as_deref() == Some("cat")));
+    block_for("exec", TIMEOUT, || wanted(program(pid), |name| name.as_deref() == Some("cat")));
     assert_eq!(started(pid), Some(start));
     drop(stdin);
-    block_for("the end", WITHIN, || wanted(started(pid), Option::is_none));
+    block_for("the end", TIMEOUT, || wanted(started(pid), Option::is_none));
     child.wait().unwrap();
     assert_eq!((started(pid), program(pid), cpu_seconds(pid), resident_bytes(pid)), (None, None, None, None));
 }
@@ -43,7 +43,7 @@ fn descendants_are_found_through_all_generations() {
 #[test]
 fn the_figures_of_this_process_are_in_their_units() {
     let pid = process::id();
-    block_for("CPU time", WITHIN, || wanted(cpu_seconds(pid).unwrap(), |seconds| *seconds > 0.0));
+    block_for("CPU time", TIMEOUT, || wanted(cpu_seconds(pid).unwrap(), |seconds| *seconds > 0.0));
     assert!(cpu_seconds(pid).unwrap() < 3600.0);
     assert!((1 << 20..memory_limit_bytes().unwrap()).contains(&resident_bytes(pid).unwrap()));
     let files = Vec::from_iter((0..50).map(|_| File::open("/dev/null").unwrap()));

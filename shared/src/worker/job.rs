@@ -29,7 +29,7 @@ use crate::{
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// Time limit of a step's report: it may wait for an election.
-const STEP_REPORT_WITHIN: Duration = Duration::from_secs(10);
+const STEP_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A job that runs. It has the fields of [`wire::ClaimedJob`], such as `payload`. Clones share everything.
 ///
@@ -90,7 +90,7 @@ impl Job {
         }
         let value = work.await?;
         let progress = Progress { steps: [(name.into(), value.clone())].into(), ..Progress::default() };
-        match self.send(&progress, STEP_REPORT_WITHIN).await {
+        match self.send(&progress, STEP_REPORT_TIMEOUT).await {
             Ok(()) => Ok(value),
             Err(refusal @ ClientError::Refused { code: Code::InvalidArgument | Code::OutOfRange, .. }) => {
                 Err(JobError::Discard(format!("step {name:?} cannot be recorded: {refusal}")))
@@ -146,7 +146,7 @@ impl Job {
         if new == Progress::default() || matches!(self.lease().stop_reason(), Some(Stop::Lost | Stop::Unrenewed)) {
             return;
         }
-        match self.send(&new, REPORT_EVERY.max(Duration::from_millis(self.lease_ms / 3)).min(STEP_REPORT_WITHIN)).await
+        match self.send(&new, REPORT_EVERY.max(Duration::from_millis(self.lease_ms / 3)).min(STEP_REPORT_TIMEOUT)).await
         {
             Ok(()) => {}
             Err(refused @ ClientError::Refused { .. }) => warn!(job = self.id, "progress is not recorded: {refused}"),
@@ -166,10 +166,10 @@ impl Job {
         }
     }
 
-    async fn send(&self, progress: &Progress, within: Duration) -> Result<(), ClientError> {
+    async fn send(&self, progress: &Progress, timeout: Duration) -> Result<(), ClientError> {
         let lease = Some(wire::LeaseRef { job: self.id, token: self.token });
         let request = wire::ReportRequest { lease, progress: Some(progress.into()), session: None };
-        self.0.client.call(request, within).await.map(drop)
+        self.0.client.call(request, timeout).await.map(drop)
     }
 }
 

@@ -3,7 +3,7 @@
 //! The loop that renews leases and the tasks that run jobs share the table [`Leases`]. A task sees only its own lease:
 //! it waits for [`Lease::stopped`] beside its work, and the lease is renewed until the task drops its [`Renewal`].
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - A lease ends at the moment its claim or renewal was sent, plus the length that was granted. The cluster counts
 //!   from when it *received* that request, so a lease never lasts longer here than it does for the cluster.

@@ -12,7 +12,7 @@
 //!         renew -+  +-> stop: cancelled | shutdown | lease lost | lease not renewed
 //! ```
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - At most `concurrency` jobs are held, counted from before their claim until their handler has ended (see `Slot::free_after`).
 //! - A handler runs only while the cluster cannot have leased its job to another worker (`lease`).
@@ -80,7 +80,7 @@ const SETTLE_AT_STOP_MAX: Duration = Duration::from_secs(2);
 const REGISTER_EVERY: Duration = Duration::from_secs(30);
 
 /// Time for a worker that stops to say so.
-const LAST_REGISTRATION_WITHIN: Duration = Duration::from_secs(1);
+const LAST_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of a worker.
 #[derive(Clone, Debug)]
@@ -318,7 +318,7 @@ impl Worker {
     async fn register_as_stopping(&self) {
         if !self.options.drain.is_zero() {
             // A failure does no harm, because the registration expires too.
-            let groups = GroupSet::all(self.client.group_count(LAST_REGISTRATION_WITHIN).await.unwrap_or(0));
+            let groups = GroupSet::all(self.client.group_count(LAST_REGISTRATION_TIMEOUT).await.unwrap_or(0));
             futures_util::future::join_all(Vec::from_iter(
                 groups.iter().map(|group| self.register(self.client.of(group), true)),
             ))
@@ -333,7 +333,7 @@ impl Worker {
         let labels = self.options.labels.clone().into_iter().map(|(name, capacity)| wire::Label { name, capacity });
         let (worker, handlers) = (self.name.clone(), self.handlers.borrow().names());
         let request = wire::RegisterRequest { worker, handlers, labels: labels.collect(), stopping, session: None };
-        client.call(request, if stopping { LAST_REGISTRATION_WITHIN } else { REGISTER_EVERY / 3 }).await.map(drop)
+        client.call(request, if stopping { LAST_REGISTRATION_TIMEOUT } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
 
     /// Claims jobs of one group until the stop, and then waits for them to end.

@@ -9,7 +9,7 @@ use raftdeck_shared::{
     wire::{Ack, ClaimRequest, ClaimedJob, LeaseRef, NewJob},
 };
 
-use crate::{CALL_WITHIN, Error};
+use crate::{CALL_TIMEOUT, Error};
 
 /// Longer than any job takes here.
 pub(crate) const LEASE_MS: u64 = 10_000;
@@ -42,7 +42,7 @@ pub(crate) async fn complete_rest(clients: &[Arc<Client>], job: &NewJob) -> Resu
             // One call for all of them: a node refuses calls beyond a limit.
             let lease = |job: &ClaimedJob| Some(LeaseRef { job: job.id, token: job.token });
             let acks = jobs.iter().map(|job| Ack { lease: lease(job), result: Bytes::new() }).collect();
-            client.ack_all(acks, CALL_WITHIN).await?;
+            client.ack_all(acks, CALL_TIMEOUT).await?;
         }
     });
     join_all(each).await.into_iter().collect()

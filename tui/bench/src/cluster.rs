@@ -18,7 +18,7 @@ use raftdeck_shared::{
 use crate::{Error, case::Case};
 
 /// How long a call to the cluster may take, elections included.
-pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(10);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connections that all clients share.
 const CONNECTIONS_MAX: usize = 16;
@@ -74,7 +74,7 @@ pub(crate) fn job(case: &Case) -> NewJob {
 
 /// Returns a job for each queue of a case. The queues are spread evenly over the groups, and each has a client.
 pub(crate) async fn jobs(case: &Case, client: &Client) -> Result<Vec<NewJob>, Error> {
-    let count = client.group_count(CALL_WITHIN).await?;
+    let count = client.group_count(CALL_TIMEOUT).await?;
     let groups = GroupSet::all(count).iter();
     let queues = case.queues.map_or(groups.clone().count(), usize::from).min(case.clients.into());
     let job_in = |group| std::iter::repeat_with(|| job(case)).find(|job| group_of_queue(&job.queue, count) == group);

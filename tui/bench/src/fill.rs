@@ -18,7 +18,7 @@ use raftdeck_shared::{
 use raftdeck_types::limits::{BULK_BYTES_MAX, BULK_JOBS_MAX};
 
 use crate::{
-    CALL_WITHIN, Error,
+    CALL_TIMEOUT, Error,
     case::{Case, Existing, WAITING_HANDLER},
     claim::claim,
     cluster::{self, Cluster},
@@ -69,7 +69,7 @@ pub(crate) async fn fill(case: &Case, cluster: &dyn Cluster) -> Result<(), Error
     let clients = cluster::clients(cluster, CLIENTS)?;
     let each = clients.iter().map(async |client| -> Result<(), Error> {
         while let Some(bulk) = rest.next() {
-            client.submit_bulk(vec![job.clone(); bulk], CALL_WITHIN).await?;
+            client.submit_bulk(vec![job.clone(); bulk], CALL_TIMEOUT).await?;
             if matches!(case.existing, Existing::Finished(_)) {
                 complete(client, &job, bulk).await?;
             }
@@ -101,7 +101,7 @@ async fn complete(client: &Arc<Client>, job: &NewJob, jobs: usize) -> Result<(),
             return Err(Error::Failed(format!("{left} submitted jobs could not be claimed")));
         }
         left -= acks.len();
-        let settled = client.ack_all(acks, CALL_WITHIN).await?;
+        let settled = client.ack_all(acks, CALL_TIMEOUT).await?;
         if let Some(refused) = settled.iter().find(|settled| !settled.refused.is_empty()) {
             return Err(Error::Failed(format!("a job was not completed: {}", refused.refused)));
         }

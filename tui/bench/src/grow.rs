@@ -56,9 +56,9 @@ pub(crate) fn tables(args: &Args) -> Result<Vec<Table>, String> {
         return Err("--points needs a single table in --grow".to_owned());
     }
     let table = |&growth: &Growth| {
-        let (default, least, most) = points(growth);
-        if let Some(point) = args.points.iter().find(|point| !(least..=most).contains(*point)) {
-            return Err(format!("--points {point}: {} is not in {least}..={most}", growth.name()));
+        let (default, minimum, maximum) = points(growth);
+        if let Some(point) = args.points.iter().find(|point| !(minimum..=maximum).contains(*point)) {
+            return Err(format!("--points {point}: {} is not in {minimum}..={maximum}", growth.name()));
         }
         let points = if args.points.is_empty() { default } else { &args.points };
         Ok(Table { growth, cases: points.iter().map(|&point| case(args, growth, point)).collect() })
@@ -138,11 +138,11 @@ impl Row {
 }
 
 fn format_rows(growth: Growth, rows: &[Row]) -> String {
-    let most = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
+    let maximum = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
     let head = [growth.name(), "jobs/s", "p50", "p99", "errors", "MiB/node"];
     let mut lines = vec![head.map(|word| format!("{word:>10}")).join(" ")];
     lines.extend(rows.iter().map(|Row { point, rate, p50_us, p99_us, errors, node_mib }| {
-        let bar = "#".repeat((rate / most * BAR as f64).round() as usize);
+        let bar = "#".repeat((rate / maximum * BAR as f64).round() as usize);
         let (p50, p99) = (time(*p50_us), time(*p99_us));
         let line = format!("{point:>10} {rate:>10.0} {p50:>10} {p99:>10} {errors:>10} {node_mib:>10}  {bar}");
         line.trim_end().to_owned()

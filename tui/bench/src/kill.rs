@@ -1,6 +1,6 @@
 //! w4: the longest time without an answer after the leader is killed.
 //!
-//! Clients submit as in w1. After [`ANSWER_WITHIN`] without an answer they try again, and the client library then asks another
+//! Clients submit as in w1. After [`ANSWER_TIMEOUT`] without an answer they try again, and the client library then asks another
 //! node. The pause is the longest time between two answers to any client, from the last one before the kill.
 
 use std::{
@@ -25,7 +25,7 @@ const WARM_UP: Duration = Duration::from_secs(1);
 pub(crate) const WINDOW: Duration = Duration::from_secs(2);
 
 /// How long a client waits for an answer.
-const ANSWER_WITHIN: Duration = Duration::from_millis(300);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The cluster has recovered after this time without a pause above [`PAUSE_MAX`].
 const RECOVERED_AFTER: Duration = Duration::from_secs(4);
@@ -46,7 +46,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Outcom
     let turns = Turns::start(None);
     let mut load = JoinSet::new();
     for client in clients {
-        load.spawn(submit(client, job.clone(), 1, ANSWER_WITHIN, Arc::clone(&turns), Arc::clone(&tally)));
+        load.spawn(submit(client, job.clone(), 1, ANSWER_TIMEOUT, Arc::clone(&turns), Arc::clone(&tally)));
     }
     let outcome = watch(case, cluster, &tally).await;
     let (name, killed) = cluster.kill_leader().await?;

@@ -58,7 +58,7 @@ pub use self::{
     plan::{Plan, plan},
     report::Measured,
 };
-use self::{case::Load, cluster::CALL_WITHIN, limits::Limits, report::Report};
+use self::{case::Load, cluster::CALL_TIMEOUT, limits::Limits, report::Report};
 
 /// Measures one case on a cluster that has no other load.
 ///

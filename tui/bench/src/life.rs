@@ -22,7 +22,7 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use tonic::Code;
 
 use crate::{
-    CALL_WITHIN, Error,
+    CALL_TIMEOUT, Error,
     case::Case,
     claim::{LEASE_MS, claim, complete_rest},
     cluster::{self, Cluster},
@@ -37,7 +37,7 @@ pub(crate) const STAMP_BYTES: usize = 16;
 
 /// An acknowledged job is lost if it is not completed after this time: two leases, and a bit. A worker that gets no reply to a
 /// claim loses the first one.
-const DRAIN_WITHIN: Duration = Duration::from_millis(2 * LEASE_MS + 5_000);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(2 * LEASE_MS + 5_000);
 
 /// Jobs that a worker holds at a time.
 pub(crate) const PREFETCH: u32 = 8;
@@ -161,7 +161,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> R
     // A producer that waits for a permit must not submit any more.
     lives.room.close();
     ended(submitting, tally).await;
-    let deadline = Instant::now() + DRAIN_WITHIN;
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
     while lives.ledger().outcome().0 > 0 && Instant::now() < deadline {
         tokio::time::sleep(PAUSE).await;
     }
@@ -206,7 +206,7 @@ impl Lives {
     async fn query_open(&self, client: &Client) {
         let open = self.ledger().open();
         for (number, id) in open {
-            let found = client.get(id, 0, CALL_WITHIN).await.ok().and_then(|reply| reply.job);
+            let found = client.get(id, 0, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job);
             if found.is_some_and(|job| job.state() == JobState::Completed) {
                 self.ledger().completed(number);
             }
@@ -221,7 +221,7 @@ async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
         let Some(begun) = turns.next().await else { return };
         permit.forget();
         let number = lives.ledger().add();
-        let answer = client.submit(lives.stamped(begun, number), CALL_WITHIN).await;
+        let answer = client.submit(lives.stamped(begun, number), CALL_TIMEOUT).await;
         lives.ledger().submitted(number, answer.as_ref().ok().map(|submitted| JobId(submitted.id)));
         if let Err(error) = answer {
             lives.tally.failed(error.to_string());
@@ -258,7 +258,7 @@ async fn take_and_complete(client: &Client, taken: Taken) -> Result<Bytes, Clien
 }
 
 async fn complete(client: &Client, job: &ClaimedJob) -> Result<(), ClientError> {
-    let settled = client.ack(JobId(job.id), LeaseToken(job.token), Bytes::new(), CALL_WITHIN).await?;
+    let settled = client.ack(JobId(job.id), LeaseToken(job.token), Bytes::new(), CALL_TIMEOUT).await?;
     if settled.refused.is_empty() {
         return Ok(());
     }

@@ -241,9 +241,9 @@ impl Report {
 fn bars(latency: &Histogram<u64>) -> Vec<String> {
     let steps = latency.iter_log(1, 2.0).map(|step| (step.value_iterated_to(), step.count_since_last_iteration()));
     let steps: Vec<(u64, u64)> = steps.skip_while(|(_, count)| *count == 0).collect();
-    let most = steps.iter().map(|(_, count)| *count).max().unwrap_or(0).max(1);
+    let maximum = steps.iter().map(|(_, count)| *count).max().unwrap_or(0).max(1);
     let line = |&(to, count): &(u64, u64)| {
-        let bar = "#".repeat(usize::try_from((count * BAR).div_ceil(most)).unwrap_or(0));
+        let bar = "#".repeat(usize::try_from((count * BAR).div_ceil(maximum)).unwrap_or(0));
         let share = count as f64 * 100.0 / latency.len().max(1) as f64;
         format!("  up to {:>8} {bar:<40} {share:>5.1} %", time(to + 1))
     };

@@ -9,7 +9,7 @@ use raftdeck_shared::{
 use tokio::task::JoinSet;
 
 use crate::{
-    CALL_WITHIN, Error,
+    CALL_TIMEOUT, Error,
     case::Case,
     claim::complete_rest,
     cluster::{self, Cluster},
@@ -32,7 +32,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> R
     let turns = Turns::start(case.rate);
     let mut load = JoinSet::new();
     for (client, job) in clients.iter().cloned().zip(jobs.iter().cycle()) {
-        load.spawn(submit(client, job.clone(), batch, CALL_WITHIN, Arc::clone(&turns), Arc::clone(&tally)));
+        load.spawn(submit(client, job.clone(), batch, CALL_TIMEOUT, Arc::clone(&turns), Arc::clone(&tally)));
     }
     let outcome = watch(case, cluster, &tally).await;
     turns.stop();
@@ -51,12 +51,12 @@ pub(crate) async fn submit(
     client: Arc<Client>,
     job: NewJob,
     batch: u16,
-    within: Duration,
+    timeout: Duration,
     turns: Arc<Turns>,
     tally: Arc<Tally>,
 ) {
     while let Some(started) = turns.next().await {
-        match submit_one(&client, &job, batch, within).await {
+        match submit_one(&client, &job, batch, timeout).await {
             Ok(()) => tally.answered(started, batch.into()),
             Err(error) => {
                 tally.failed(error.to_string());
@@ -66,10 +66,10 @@ pub(crate) async fn submit(
     }
 }
 
-async fn submit_one(client: &Client, job: &NewJob, batch: u16, within: Duration) -> Result<(), ClientError> {
+async fn submit_one(client: &Client, job: &NewJob, batch: u16, timeout: Duration) -> Result<(), ClientError> {
     if batch == 1 {
-        client.submit(job.clone(), within).await.map(drop)
+        client.submit(job.clone(), timeout).await.map(drop)
     } else {
-        client.submit_bulk(vec![job.clone(); batch.into()], within).await.map(drop)
+        client.submit_bulk(vec![job.clone(); batch.into()], timeout).await.map(drop)
     }
 }

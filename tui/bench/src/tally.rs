@@ -1,6 +1,6 @@
 //! Counts the answers of a repetition.
 //!
-//! Laws: the rate counts answers within the window; latencies are those of requests that started within it, whenever the
+//! Invariants: the rate counts answers within the window; latencies are those of requests that started within it, whenever the
 //! answer came. So the rate is exact at both ends, and a request that takes longer than the window is part of the latencies.
 
 use std::{

@@ -10,7 +10,7 @@ use raftdeck_shared::{client::Client, wire::NewJob};
 use tokio::task::JoinSet;
 
 use crate::{
-    CALL_WITHIN, Error,
+    CALL_TIMEOUT, Error,
     case::Case,
     cluster::Cluster,
     tally::{Counts, Tally},
@@ -46,7 +46,7 @@ pub(crate) fn window(case: &Case) -> Range<Instant> {
 
 /// Submits one job, so that a refusal is reported once, in the words of the node.
 pub(crate) async fn accepted(client: &Client, job: &NewJob) -> Result<(), Error> {
-    client.submit(job.clone(), CALL_WITHIN).await?;
+    client.submit(job.clone(), CALL_TIMEOUT).await?;
     Ok(())
 }
 

@@ -11,18 +11,18 @@
 //! | file | content |
 //! |---|---|
 //! | `frames` | time of a frame: full redraw, and a typical change |
-//! | `program` | the program in a terminal: start, CPU, latency, memory |
+//! | `binary` | the program in a terminal: start, CPU, latency, memory |
 //! | `nodes` | fake nodes that send the events of busy ones |
 //! | `busy` | statuses and observations of a busy node |
 //! | `memory` | memory after an hour |
 
+mod binary;
 mod busy;
 #[path = "../common/figures.rs"]
 mod figures;
 mod frames;
 mod memory;
 mod nodes;
-mod program;
 
 use std::process::ExitCode;
 
@@ -31,10 +31,10 @@ use self::figures::{Figure, Measure};
 /// All benchmarks by name.
 const ALL: [(&str, Measure); 6] = [
     ("frames", frames::measure),
-    ("start", program::start),
-    ("idle", program::idle),
-    ("picture", program::picture),
-    ("flood", program::flood),
+    ("start", binary::start),
+    ("idle", binary::idle),
+    ("picture", binary::picture),
+    ("flood", binary::flood),
     ("memory", memory::measure),
 ];
 

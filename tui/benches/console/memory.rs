@@ -10,8 +10,8 @@ use ratatui::{Terminal, backend::TestBackend};
 
 use crate::{
     Figure,
+    binary::resident_mb,
     busy::{BusyNode, EVENTS_PER_S, STATUSES_PER_S},
-    program::resident_mb,
 };
 
 /// The argument that starts this program as the measured process.
@@ -30,8 +30,8 @@ pub(crate) fn measure() -> Vec<Figure> {
 }
 
 fn figure(count: u64) -> Figure {
-    let program = std::env::current_exe().expect("this program has a path");
-    let output = Command::new(program).args([CHILD, &count.to_string()]).output().expect("this program can be started");
+    let binary = std::env::current_exe().expect("this program has a path");
+    let output = Command::new(binary).args([CHILD, &count.to_string()]).output().expect("this program can be started");
     let output_text = String::from_utf8_lossy(&output.stdout).into_owned();
     let value = output_text.trim().parse().unwrap_or_else(|_| panic!("not a number: {output:?}"));
     let what = format!("memory after an hour, {count} nodes, {EVENTS_PER_S} events/s");

@@ -48,7 +48,7 @@ use crate::{
         streams::{EventSender, sender},
         terminal::Screen,
     },
-    model::{Model, lesson::Progress, msg::Msg},
+    model::{Model, lesson::LessonState, msg::Msg},
     update::{playback, update},
     world::fact::Fact,
 };
@@ -77,7 +77,7 @@ pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<
 pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     let (sender, inbox) = sender();
     let mut model = model(Some(target), console_args, sender.clock.now());
-    model.lesson = Some(Box::new(Progress::new(&lesson)));
+    model.lesson = Some(Box::new(LessonState::new(&lesson)));
     let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Silent, ..target.clone() };
     let (_interrupt, orders) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());

@@ -12,7 +12,7 @@ pub fn keys_text(page: &str) -> String {
 }
 
 /// The variable that names the node's program, and its value. Any other value of it is the name of a node.
-pub(crate) fn node_program(env: &dyn Fn(&str) -> Option<OsString>) -> Option<(&'static str, OsString)> {
+pub(crate) fn node_binary(env: &dyn Fn(&str) -> Option<OsString>) -> Option<(&'static str, OsString)> {
     const VARIABLE: &str = "RAFTDECK_NODE";
     let is_path = |value: &OsString| value.as_encoded_bytes().contains(&b'/');
     env(VARIABLE).filter(is_path).map(|path| (VARIABLE, path))

@@ -26,13 +26,13 @@ use tokio::{
 use tonic::Code;
 
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     text::{count, job_state},
 };
 
 /// When no more jobs are submitted, and none has ended for this long, the others do not end any more. The lease of a killed node
 /// has to end first.
-pub const SETTLE_WITHIN: Duration = Duration::from_secs(30);
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause between two looks at a job grows from here ...
 const LOOK_MIN: Duration = Duration::from_millis(50);
@@ -168,7 +168,7 @@ impl Load {
     /// Submits no more jobs, and waits until all have ended.
     pub async fn finish(&mut self) {
         self.stop();
-        while let Ok(Some(_)) = timeout(SETTLE_WITHIN, self.next()).await {}
+        while let Ok(Some(_)) = timeout(SETTLE_TIMEOUT, self.next()).await {}
         self.give_up();
     }
 
@@ -251,7 +251,7 @@ impl Submitter {
     async fn submit(&self, job: NewJob) -> Option<Submitted> {
         let (client, before) = (self.clients.borrow().clone(), self.newest.lock().expect("no holder panics").clone());
         let asked = Instant::now();
-        let submitted = client.submit(job, CALL_WITHIN).await.inspect_err(|_| self.tell(News::Unanswered)).ok()?;
+        let submitted = client.submit(job, CALL_TIMEOUT).await.inspect_err(|_| self.tell(News::Unanswered)).ok()?;
         let (id, group) = (submitted.id, group_of_job(submitted.id));
         self.tell(News::Acknowledged { id, after: asked.elapsed() });
         if let Some(before) = before.get(&group).filter(|before| **before >= id) {
@@ -285,7 +285,7 @@ impl Submitter {
 
     async fn read(&self, submitted: &Submitted) -> Result<Option<Job>, ClientError> {
         let client = self.clients.borrow().clone();
-        match client.get(JobId(submitted.id), submitted.index, CALL_WITHIN).await {
+        match client.get(JobId(submitted.id), submitted.index, CALL_TIMEOUT).await {
             Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(None),
             reply => reply.map(|reply| reply.job),
         }

@@ -22,7 +22,7 @@ const CHARS_MAX: usize = 79;
 const ERASE: &str = "\r\x1b[K";
 
 #[derive(Debug)]
-pub struct Progress {
+pub struct ProgressLine {
     caller: Caller,
     /// There is none if nobody would see it.
     line: Option<Mutex<Line>>,
@@ -35,15 +35,15 @@ struct Line {
     is_drawn: bool,
 }
 
-impl Progress {
-    pub fn new(caller: &Caller) -> Progress {
+impl ProgressLine {
+    pub fn new(caller: &Caller) -> ProgressLine {
         let is_shown = match caller {
             Caller::CommandLine => io::stderr().is_terminal(),
             Caller::Capturing(_) => true,
             Caller::Silent => false,
         };
         let line = Line { due: Instant::now() + SILENT_MAX, is_drawn: false };
-        Progress { caller: caller.clone(), line: is_shown.then(|| Mutex::new(line)) }
+        ProgressLine { caller: caller.clone(), line: is_shown.then(|| Mutex::new(line)) }
     }
 
     pub fn is_shown(&self) -> bool {
@@ -85,7 +85,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
         self.clear();
     }

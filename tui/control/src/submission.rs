@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::{
     caller::Caller,
-    cluster::{CALL_WITHIN, Target, View},
+    cluster::{CALL_TIMEOUT, Target, View},
     failure::Failure,
     text::cells::clean,
 };
@@ -57,7 +57,7 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
         target.client_of_caller()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
     // The client has to outlast a failover, and in slow motion that takes much longer.
     let is_slow = target.file.as_ref().is_some_and(|file| file.timing.message_delay_ms > 0);
-    let outcome = client.submit(job, if is_slow { 3 * CALL_WITHIN } else { CALL_WITHIN }).await;
+    let outcome = client.submit(job, if is_slow { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT }).await;
     reporter.ended(&outcome);
     Ok(outcome?)
 }

@@ -14,7 +14,7 @@ use raftdeck_control::{
     },
     failure::Failure,
     launch::{
-        certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS, DAY},
+        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY},
         machines,
     },
     read::certificates::{DAYS_MIN, Listed, days, listed, paths},
@@ -30,7 +30,7 @@ use serde_json::json;
 use crate::Out;
 
 /// The folder of a cluster file that does not name one.
-pub const FOLDER: &str = "certs";
+pub const DIRECTORY: &str = "certs";
 
 /// Nodes load new certificates while they run, so a command that writes one changes the cluster.
 const WRITES: Impact = Impact::Changes(ActionKind::Request);
@@ -44,7 +44,7 @@ pub struct Ca {
     #[arg(long)]
     forget_old: bool,
     /// Days until it expires
-    #[arg(long, value_name = "N", default_value_t = days(AUTHORITY_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, value_name = "N", default_value_t = days(CA_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -57,17 +57,17 @@ impl Execute for Ca {
         let place = Place::find(&context.cluster_args)?;
         let out = &context.out;
         if self.forget_old {
-            Authority::forget_others(&place.folder, &place.file.nodes)?;
+            CertificateAuthority::forget_others(&place.directory, &place.file.nodes)?;
             place.print_files(&[AUTHORITIES.to_owned()], out)?;
-            for why in problems(&place.folder, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
+            for why in problems(&place.directory, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
                 out.note(why)?;
             }
         } else {
-            let existing = place.folder.join(AUTHORITIES);
+            let existing = place.directory.join(AUTHORITIES);
             if !self.replace && existing.exists() {
                 return Err(format!("{} exists; --replace adds a new authority", existing.display()).into());
             }
-            Authority::create(&place.folder, DAY * self.days)?;
+            CertificateAuthority::create(&place.directory, DAY * self.days)?;
             place.print_files(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()], out)?;
         }
         place.finish(out)
@@ -109,11 +109,11 @@ impl Execute for Node {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        let authority = Authority::open(&place.folder)?;
+        let ca = CertificateAuthority::open(&place.directory)?;
         let is_meant = |name: &str| self.node.as_ref().is_none_or(|node| node == name);
         let mut made = Vec::new();
         for node in place.file.nodes.iter().filter(|node| is_meant(&node.name)) {
-            authority.sign_node(&place.file.cluster_id, node, &self.hosts, DAY * self.days)?;
+            ca.sign_node(&place.file.cluster_id, node, &self.hosts, DAY * self.days)?;
             made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
         }
         if made.is_empty() {
@@ -161,7 +161,12 @@ impl Execute for Client {
         let place = Place::find(&context.cluster_args)?;
         let name = &self.name;
         check_name("client", name).map_err(Failure::Usage)?;
-        Authority::open(&place.folder)?.sign_client(&place.file.cluster_id, name, self.role, DAY * self.days)?;
+        CertificateAuthority::open(&place.directory)?.sign_client(
+            &place.file.cluster_id,
+            name,
+            self.role,
+            DAY * self.days,
+        )?;
         place.print_files(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")), &context.out)?;
         place.finish(&context.out)
     }
@@ -192,8 +197,8 @@ impl Execute for All {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        certificates::complete(&place.folder, &place.file)?;
-        list(&place.folder, &context.out)?;
+        certificates::complete(&place.directory, &place.file)?;
+        list(&place.directory, &context.out)?;
         refresh_machines(&place.path, &place.file, &context.out)?;
         Ok(Outcome::PRINTED)
     }
@@ -223,7 +228,7 @@ impl Execute for Renew {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        let made = renew(&place.folder, &place.file, DAY * self.days, &context.out)?;
+        let made = renew(&place.directory, &place.file, DAY * self.days, &context.out)?;
         place.print_files(&made, &context.out)?;
         place.finish(&context.out)
     }
@@ -251,7 +256,7 @@ impl Execute for Check {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        check(&place.folder, &place.file, &context.out)?;
+        check(&place.directory, &place.file, &context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -265,7 +270,7 @@ impl Execute for List {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        list(&place.folder, &context.out)?;
+        list(&place.directory, &context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -278,32 +283,32 @@ fn host_or_wildcard(text: &str) -> Result<String, String> {
 struct Place {
     path: PathBuf,
     file: ClusterFile,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Place {
     fn find(cluster_args: &ClusterArgs) -> Result<Place, Failure> {
         let path = cluster_args.cluster_file("cert")?;
         let file = ClusterFile::load(&path)?;
-        let folder = file.tls.as_ref().map_or_else(|| path.with_file_name(FOLDER), |tls| tls.folder(&path));
-        Ok(Place { path, file, folder })
+        let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
+        Ok(Place { path, file, directory })
     }
 
     /// `is_replaced` selects the existing certificates that the command writes again, by the names of their files.
     fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
-        let existing = listed(&self.folder).unwrap_or_default();
+        let existing = listed(&self.directory).unwrap_or_default();
         let replaced = Vec::from_iter(existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
         let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
         Preview::new(
-            format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.folder.display()),
+            format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.directory.display()),
             now,
             after,
         )
     }
 
     fn print_files(&self, made: &[String], out: &Out) -> Result<(), Failure> {
-        out.print(&json!({ "folder": self.folder, "files": made }), || {
-            format!("{}: {}", self.folder.display(), made.join(", "))
+        out.print(&json!({ "folder": self.directory, "files": made }), || {
+            format!("{}: {}", self.directory.display(), made.join(", "))
         })
     }
 
@@ -311,7 +316,7 @@ impl Place {
     fn finish(&self, out: &Out) -> Result<Outcome, Failure> {
         refresh_machines(&self.path, &self.file, out)?;
         if self.file.tls.is_none() {
-            out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{FOLDER}\"", self.path.display()))?;
+            out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{DIRECTORY}\"", self.path.display()))?;
         }
         Ok(Outcome::PRINTED)
     }
@@ -319,33 +324,33 @@ impl Place {
 
 /// Updates the folders for machines, if `init` has made them.
 fn refresh_machines(path: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
-    let folder = machines::folder(path);
-    if !folder.is_dir() {
+    let directory = machines::directory(path);
+    if !directory.is_dir() {
         return Ok(());
     }
     machines::fill(path, file)?;
     let how =
         "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
-    out.note(&format!("copy the folders in {} to their machines, {how}", folder.display()))
+    out.note(&format!("copy the folders in {} to their machines, {how}", directory.display()))
 }
 
 /// Returns the name and the role in a certificate, if it is that of a client of this cluster, under its usual file name.
-pub(super) fn client_in(folder: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
+pub(super) fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
     let identity = read_certificates(path).and_then(|chain| Identity::of(&chain[0])).ok()?;
     let Owner::Client { name, role } = identity.owner else { return None };
-    (identity.cluster == cluster_id && Files::of_client(folder, &name).certificate == path).then_some((name, role))
+    (identity.cluster == cluster_id && Files::of_client(directory, &name).certificate == path).then_some((name, role))
 }
 
 /// Returns the names of the files that it has written.
-fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
-    let (authority, mut made) = (Authority::open(folder)?, Vec::new());
+fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
+    let (ca, mut made) = (CertificateAuthority::open(directory)?, Vec::new());
     for node in &file.nodes {
-        authority.sign_node(&file.cluster_id, node, &[], lasts)?;
+        ca.sign_node(&file.cluster_id, node, &[], lasts)?;
         made.push(format!("node.{}", node.name));
     }
-    for path in paths(folder)? {
-        if let Some((name, role)) = client_in(folder, &path, &file.cluster_id) {
-            authority.sign_client(&file.cluster_id, &name, role, lasts)?;
+    for path in paths(directory)? {
+        if let Some((name, role)) = client_in(directory, &path, &file.cluster_id) {
+            ca.sign_client(&file.cluster_id, &name, role, lasts)?;
             made.push(format!("client.{name}"));
         } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
             out.note(&format!("{} is not renewed: it is of no node or client of this cluster", path.display()))?;
@@ -355,11 +360,11 @@ fn renew(folder: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Resul
 }
 
 /// The name of each certificate's file, and why it cannot be used.
-fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<String>)>, String> {
+fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<String>)>, String> {
     let test = |path: &Path| {
         let files = Files::beside(path);
         let Identity { cluster, owner } = Certificate::load(&files)?.identity;
-        let named = file.nodes.iter().find(|node| Files::of_node(folder, &node.name) == files);
+        let named = file.nodes.iter().find(|node| Files::of_node(directory, &node.name) == files);
         if let Some(node) = named.or_else(|| file.nodes.iter().find(|node| owner == Owner::Node(node.id))) {
             Certificate::load_node(&files, &file.cluster_id, node.id)?;
             let hosts = certificates::hosts_in(path);
@@ -381,18 +386,19 @@ fn problems(folder: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<Str
             }
         }
     };
-    let test_authorities = |path: &Path| {
+    let test_certificate_authorities = |path: &Path| {
         let ends: Result<Vec<_>, _> = read_certificates(path)?.iter().map(expires).collect();
         let has_expired = ends?.iter().all(|end| *end <= SystemTime::now());
         if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
     };
-    let mut paths = BTreeSet::from_iter(paths(folder)?);
+    let mut paths = BTreeSet::from_iter(paths(directory)?);
     // The folder of one machine has only the certificate of its node.
-    let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(folder, &node.name).certificate));
-    if folder.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
+    let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(directory, &node.name).certificate));
+    if directory.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
         paths.extend(nodes);
     }
-    let problem = |path: &Path| if path.ends_with(AUTHORITIES) { test_authorities(path) } else { test(path) }.err();
+    let problem =
+        |path: &Path| if path.ends_with(AUTHORITIES) { test_certificate_authorities(path) } else { test(path) }.err();
     Ok(paths
         .iter()
         .map(|path| (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), problem(path)))
@@ -413,15 +419,16 @@ fn verdict(path: &Path) -> String {
     }
 }
 
-fn check(folder: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
-    let all = problems(folder, file)?;
+fn check(directory: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
+    let all = problems(directory, file)?;
     if all.iter().all(|(name, _)| name == AUTHORITIES) {
-        return Err(format!("{} has no certificate of a node or a client", folder.display()).into());
+        return Err(format!("{} has no certificate of a node or a client", directory.display()).into());
     }
     let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));
-    out.print(&json!({ "folder": folder, "certificates": json }), || {
-        let line =
-            |(file, problem): &(String, Option<String>)| problem.clone().unwrap_or_else(|| verdict(&folder.join(file)));
+    out.print(&json!({ "folder": directory, "certificates": json }), || {
+        let line = |(file, problem): &(String, Option<String>)| {
+            problem.clone().unwrap_or_else(|| verdict(&directory.join(file)))
+        };
         Vec::from_iter(all.iter().map(line)).join("\n")
     })?;
     match all.iter().filter(|(_, problem)| problem.is_some()).count() {
@@ -436,9 +443,9 @@ const TABLE: Table<4> = Table {
     optional: &[2],
 };
 
-fn list(folder: &Path, out: &Out) -> Result<(), Failure> {
-    let all = listed(folder)?;
-    out.print(&json!({ "folder": folder, "certificates": all }), || {
+fn list(directory: &Path, out: &Out) -> Result<(), Failure> {
+    let all = listed(directory)?;
+    out.print(&json!({ "folder": directory, "certificates": all }), || {
         TABLE.text(out.columns, &Vec::from_iter(all.iter().map(Listed::row)))
     })
 }

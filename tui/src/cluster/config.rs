@@ -9,7 +9,7 @@ use std::{
 
 use clap::{ArgGroup, Args};
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, members},
+    cluster::{CALL_TIMEOUT, members},
     commands::{
         ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,
         roles,
@@ -118,7 +118,7 @@ impl Execute for Apply {
         self.condition.check("the settings or the file", async { Ok(plan.clone()) }).await?;
         let changes = plan.changes();
         let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
-        context.target()?.client_of_caller()?.apply_config(request, CALL_WITHIN).await?;
+        context.target()?.client_of_caller()?.apply_config(request, CALL_TIMEOUT).await?;
         let text = format!("{} changed; all nodes follow the settings in the log", count(changes.len(), "setting"));
         Ok(Outcome::new(&json!({ "differences": changes }), text))
     }
@@ -169,7 +169,7 @@ impl Execute for Address {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let client = context.target()?.client_of_caller()?;
-        let all = client.members(CALL_WITHIN).await?;
+        let all = client.members(CALL_TIMEOUT).await?;
         let request = SetAddressesRequest {
             node: members::find(&all, &self.node)?.node,
             peer: self.peer.clone(),
@@ -177,7 +177,7 @@ impl Execute for Address {
             etcd: self.etcd.clone(),
             http: self.http.clone(),
         };
-        let member = client.set_addresses(request, CALL_WITHIN).await?;
+        let member = client.set_addresses(request, CALL_TIMEOUT).await?;
         Ok(outcome(&json!({ "members": [member_json(&member)] }), &[member_line(&member)]))
     }
 }
@@ -208,7 +208,7 @@ impl BoundPreview for Address {
 }
 
 async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Failure> {
-    let config = context.target()?.client_of_caller()?.config(CALL_WITHIN).await?;
+    let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
     let settings = ClusterSettings::parse(&config.settings)?;
     Ok((config, settings))
 }

@@ -1,6 +1,6 @@
 //! `doctor`: names the problems of a cluster, and collects in a folder what a bug report needs.
 //!
-//! Law: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
+//! Invariant: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
 //! handler, which may be a password.
 
 use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
@@ -54,11 +54,11 @@ const REMOVED: &str = "(removed)";
 async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     let now = now_ms();
     let time = clock(now).split('.').next().unwrap_or_default().replace(':', "");
-    let folder = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
-    let is_printed = folder.as_os_str() == "-";
+    let directory = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
+    let is_printed = directory.as_os_str() == "-";
     if !is_printed {
-        fs::create_dir(&folder)
-            .map_err(|error| format!("{}: {error}; `--output -` prints the report", folder.display()))?;
+        fs::create_dir(&directory)
+            .map_err(|error| format!("{}: {error}; `--output -` prints the report", directory.display()))?;
     }
     let view = View::gather(target).await;
     let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
@@ -87,15 +87,15 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
         return out.print(&json, || Vec::from_iter(sections).join("\n"));
     }
     for (name, text) in &files {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     let problems = diagnosis::to_json(&findings);
-    out.print(&json!({ "folder": folder, "files": names, "problems": problems, "sqlite": builds }), || {
-        let (folder, names) = (folder.display(), names.join(", "));
+    out.print(&json!({ "folder": directory, "files": names, "problems": problems, "sqlite": builds }), || {
+        let (directory, names) = (directory.display(), names.join(", "));
         format!(
-            "{found}{sqlite}{folder}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
+            "{found}{sqlite}{directory}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
         )
     })
 }

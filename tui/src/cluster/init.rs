@@ -16,8 +16,8 @@ use raftdeck_control::{
     failure::Failure,
     launch::{
         CLUSTER_FILE,
-        certificates::{self, AUTHORITY_LASTS, Authority, CERTIFICATE_LASTS},
-        folder::new_cluster_id,
+        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority},
+        directory::new_cluster_id,
         machines,
     },
     read::certificates::paths,
@@ -125,10 +125,11 @@ fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
 }
 
 /// Returns the name and the role of each client of the old cluster.
-fn old_clients(folder: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>, String> {
-    let clients = Vec::from_iter(paths(folder)?.iter().filter_map(|path| cert::client_in(folder, path, cluster_id)));
+fn old_clients(directory: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>, String> {
+    let clients =
+        Vec::from_iter(paths(directory)?.iter().filter_map(|path| cert::client_in(directory, path, cluster_id)));
     if clients.is_empty() {
-        return Err(format!("--clients: {} has no client certificate of cluster {cluster_id:?}", folder.display()));
+        return Err(format!("--clients: {} has no client certificate of cluster {cluster_id:?}", directory.display()));
     }
     Ok(clients)
 }
@@ -136,7 +137,7 @@ fn old_clients(folder: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>, S
 fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
     let (file, dir) = (args.file(origin)?, &args.output);
     let clients = match (&args.clients, origin) {
-        (Some(folder), Some(origin)) => old_clients(folder, origin.cluster_id())?,
+        (Some(directory), Some(origin)) => old_clients(directory, origin.cluster_id())?,
         _ => Vec::new(),
     };
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -150,8 +151,8 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
         return Err(why.into());
     }
     let nodes = file.nodes.iter().map(|node| {
-        let folder = machines::folder(&path).join(&node.name);
-        json!({ "name": node.name, "api": node.api, "peer": node.peer, "folder": folder })
+        let directory = machines::directory(&path).join(&node.name);
+        json!({ "name": node.name, "api": node.api, "peer": node.peer, "folder": directory })
     });
     let mut json = json!({ "cluster_id": file.cluster_id, "file": path, "nodes": Vec::from_iter(nodes) });
     if let Some(origin) = origin {
@@ -163,13 +164,13 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
 fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, Role)]) -> Result<(), String> {
     fs::write(path, file.to_toml()).map_err(|error| format!("{}: {error}", path.display()))?;
     let file = ClusterFile::load(path).map_err(|error| error.message)?;
-    let folder = path.with_file_name(cert::FOLDER);
-    let authority = Authority::create(&folder, AUTHORITY_LASTS)?;
-    file.nodes.iter().try_for_each(|node| authority.sign_node(&file.cluster_id, node, also, CERTIFICATE_LASTS))?;
+    let directory = path.with_file_name(cert::DIRECTORY);
+    let ca = CertificateAuthority::create(&directory, CA_LASTS)?;
+    file.nodes.iter().try_for_each(|node| ca.sign_node(&file.cluster_id, node, also, CERTIFICATE_LASTS))?;
     for (name, role) in clients {
-        authority.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LASTS)?;
+        ca.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LASTS)?;
     }
-    certificates::complete(&folder, &file)?;
+    certificates::complete(&directory, &file)?;
     machines::fill(path, &file)
 }
 
@@ -195,7 +196,7 @@ impl Init {
         let ipv6_hosts = ipv6_only(&self.hosts);
         let mut file = ClusterFile {
             cluster_id,
-            tls: Some(TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() }),
+            tls: Some(TlsSettings { certificates: cert::DIRECTORY.into(), ..TlsSettings::default() }),
             timing: Timing { heartbeat_ms, election_min_ms, election_max_ms: 2 * election_min_ms, ..default },
             groups: match self.groups {
                 1 => groups,
@@ -247,10 +248,10 @@ impl Init {
 }
 
 /// Returns the command that prepares a node's data, to be followed by its start. It is empty for a cluster without a backup.
-fn restore_first(origin: Option<&Origin>, program: &str, folder: &str, node: &str, data: &str) -> String {
+fn restore_first(origin: Option<&Origin>, binary: &str, directory: &str, node: &str, data: &str) -> String {
     let Some(name) = origin.and_then(|origin| origin.path.file_name()) else { return String::new() };
     let backup = shell_line(&[format!("./{}", name.to_string_lossy())]);
-    format!("{program} restore {backup} --cluster {folder}/{CLUSTER_FILE} --node {node} --data {data} && ")
+    format!("{binary} restore {backup} --cluster {directory}/{CLUSTER_FILE} --node {node} --data {data} && ")
 }
 
 fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
@@ -262,7 +263,7 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
         Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
     };
     let copy = each(&|node, name| {
-        let from = machines::folder(path).join(name).display().to_string();
+        let from = machines::directory(path).join(name).display().to_string();
         let host = node.api.host();
         let to = if host.contains(':') { format!("[{host}]:") } else { format!("{host}:") };
         let mut words = vec!["scp".to_owned(), "-rp".to_owned(), from];
@@ -289,7 +290,8 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
         ports(&|node| vec![node.peer.port()]),
         ports(&|node| node.etcd.iter().chain(&node.http).chain([&node.api]).map(Address::port).collect()),
     );
-    let (nodes, cluster, keys) = (count(file.nodes.len(), "node"), shell_path(path), path.with_file_name(cert::FOLDER));
+    let (nodes, cluster, keys) =
+        (count(file.nodes.len(), "node"), shell_path(path), path.with_file_name(cert::DIRECTORY));
     let metrics = ports(&|node| node.metrics.iter().map(SocketAddr::port).collect());
     let notes: String = origin.iter().flat_map(|origin| origin.notes(file)).map(|note| note + "\n").collect();
     let warning = if file.nodes.len() < 3 { " With fewer than three, none may fail." } else { "" };

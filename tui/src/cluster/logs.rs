@@ -12,7 +12,7 @@ use raftdeck_control::{
     cluster::ClusterArgs,
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
     failure::Failure,
-    launch::{Folder, Log},
+    launch::{ClusterDirectory, Log},
 };
 use raftdeck_shared::plain::plain;
 use raftdeck_types::ordered::Order as _;
@@ -103,17 +103,17 @@ fn merge(mut lines: Vec<Line>) -> Vec<Line> {
 }
 
 async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<(), Failure> {
-    let folder = Folder::open(&cluster_args.local_dir("logs")?)?;
+    let directory = ClusterDirectory::open(&cluster_args.local_dir("logs")?)?;
     let nodes = match &args.node {
-        Some(name) => vec![folder.node(name)?],
-        None => folder.file.nodes.iter().collect(),
+        Some(name) => vec![directory.node(name)?],
+        None => directory.file.nodes.iter().collect(),
     };
-    let mut tails: Vec<Tail> = nodes.iter().map(|node| Tail::new(&node.name, folder.log(node))).collect();
+    let mut tails: Vec<Tail> = nodes.iter().map(|node| Tail::new(&node.name, directory.log(node))).collect();
     let width = tails.iter().map(|tail| tail.node.len()).max().unwrap_or(0);
     let print = |line: &Line| {
         out.print(line, || {
             let (node, text) = (format!("{:width$}", line.node), &line.line);
-            let place = folder.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
+            let place = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
             match out.color {
                 true => format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[place % COLORS.len()]),
                 false => format!("{node} | {text}"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use raftdeck_control::{
     cluster::{
-        CALL_WITHIN, InGroup, Target, View,
+        CALL_TIMEOUT, InGroup, Target, View,
         members::{name, role},
     },
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
@@ -31,7 +31,7 @@ use crate::Out;
 const STORAGE_SHORT: usize = 8;
 
 /// Without a leader, an election gets this long before the members are printed as they were last known.
-const ELECTION_WITHIN: Duration = Duration::from_secs(2);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The addresses are left out first: `status` has them too.
 const TABLE: Table<9> = Table {
@@ -96,8 +96,8 @@ fn last_known(view: &View, status: &wire::NodeStatus) -> MembersReply {
 
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let view = View::gather(target).await.reached()?;
-    let within = if view.leader_id().is_some() { CALL_WITHIN } else { ELECTION_WITHIN };
-    let reply = match (target.client_of_caller()?.members(within).await, view.newest()) {
+    let timeout = if view.leader_id().is_some() { CALL_TIMEOUT } else { ELECTION_TIMEOUT };
+    let reply = match (target.client_of_caller()?.members(timeout).await, view.newest()) {
         (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(&view, status),
         (reply, _) => reply?,
     };

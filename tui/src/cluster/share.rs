@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args};
 use raftdeck_control::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview,
         Roles, roles,
@@ -48,14 +48,14 @@ impl Set {
 
 /// Reads what a user holds in each group.
 async fn usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure> {
-    let mut all = context.target()?.client_of_caller()?.shares(CALL_WITHIN).await?;
+    let mut all = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
     all.retain(|usage| usage.share.as_ref().is_some_and(|share| share.user == user));
     Ok(all)
 }
 
 /// The cluster has no list of certificates, so an unknown name may still be right.
 async fn is_known(context: &Context, name: &str) -> Result<bool, Failure> {
-    let users = context.target()?.client_of_caller()?.users(CALL_WITHIN).await?.users;
+    let users = context.target()?.client_of_caller()?.users(CALL_TIMEOUT).await?.users;
     Ok(users.iter().any(|user| user.name == name) || !usage(context, name).await?.is_empty())
 }
 
@@ -134,7 +134,7 @@ impl BoundPreview for Remove {
 }
 
 async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
-    context.target()?.client_of_caller()?.set_share(share.clone(), CALL_WITHIN).await?;
+    context.target()?.client_of_caller()?.set_share(share.clone(), CALL_TIMEOUT).await?;
     let Share { user, memory_bytes, jobs } = share;
     let mut limits = Vec::new();
     limits.extend(memory_bytes.map(|bytes| format!("{} of memory", size::format(bytes))));
@@ -162,7 +162,7 @@ impl Execute for Free {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let request = FreeShareRequest { user: self.user.clone(), jobs: self.jobs, ..Default::default() };
-        let freed = context.target()?.client_of_caller()?.free_share(request, CALL_WITHIN).await?;
+        let freed = context.target()?.client_of_caller()?.free_share(request, CALL_TIMEOUT).await?;
         let keys = count(freed.keys as usize, "idempotency key");
         let jobs = count(freed.jobs as usize, "job");
         let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);
@@ -203,7 +203,7 @@ impl Execute for List {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let mut users = context.target()?.client_of_caller()?.shares(CALL_WITHIN).await?;
+        let mut users = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
         users.order_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
         context.out.print(&json!({ "shares": Value::from_iter(users.iter().map(to_json)) }), || {
             if users.is_empty() {

@@ -48,7 +48,7 @@ const NODES: Table<12> = Table {
 const QUEUES_MAX: usize = 200;
 
 /// An election or a transfer of leadership that ends within this time is no outage: `status` waits for it.
-const ELECTION_WITHIN: Duration = Duration::from_secs(1);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
 
@@ -251,7 +251,7 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let may_elect = |view: &View| {
         report(view).outages.iter().max() == Some(&State::Electing) || view.unreachable_leader().is_some()
     };
-    while may_elect(&view) && start.elapsed() < ELECTION_WITHIN {
+    while may_elect(&view) && start.elapsed() < ELECTION_TIMEOUT {
         tokio::time::sleep(ELECTION_LOOK_EACH).await;
         view = gather(target).await?;
     }

@@ -18,7 +18,7 @@ use raftdeck_control::{
         Shown, roles,
     },
     failure::Failure,
-    launch::{CLUSTER_FILE, Folder, Shape, Stopped, Terminal, new_file, ports},
+    launch::{CLUSTER_FILE, ClusterDirectory, Shape, Stopped, Terminal, new_file, ports},
     text::{count, duration, shell_line, shell_path},
 };
 use raftdeck_shared::{
@@ -132,59 +132,59 @@ fn whole_seconds(text: &str) -> Result<u32, String> {
 
 async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Failure> {
     let dir = cluster_args.local_dir("up")?;
-    let is_new = !Folder::exists(&dir);
-    let folder = match is_new {
-        true => Folder::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
+    let is_new = !ClusterDirectory::exists(&dir);
+    let directory = match is_new {
+        true => ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
         false => existing(&dir, &args.new, args.dry_run)?,
     };
     let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let shape = args.panes.then_some(Shape::Pane).or(args.tabs.then_some(Shape::Tab));
     let named = if args.bg { Some("background") } else { args.terminal.as_deref() };
     let mut notes = Vec::new();
-    let terminal = Terminal::find(named, shape, &folder.file.cluster_id, &env, &mut notes)?;
+    let terminal = Terminal::find(named, shape, &directory.file.cluster_id, &env, &mut notes)?;
     notes.iter().try_for_each(|note| out.note(note))?;
-    let folder = match is_new {
-        _ if args.dry_run => folder,
-        true => Folder::create(&dir, &folder.file)?,
-        false => folder.with_certificates()?,
+    let directory = match is_new {
+        _ if args.dry_run => directory,
+        true => ClusterDirectory::create(&dir, &directory.file)?,
+        false => directory.with_certificates()?,
     };
-    let nodes = &folder.file.nodes;
-    let answers = join_all(nodes.iter().map(|node| ready::identify(&folder, node))).await;
+    let nodes = &directory.file.nodes;
+    let answers = join_all(nodes.iter().map(|node| ready::identify(&directory, node))).await;
     let (mut running, mut absent) = (Vec::new(), Vec::new());
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
             Answer::Other(words) => return Err(words.into()),
             Answer::Node(pid) => {
-                folder.adopt(node, pid);
+                directory.adopt(node, pid);
                 running.push(node);
             }
-            Answer::Silent if folder.process(node).is_some() => running.push(node),
+            Answer::Silent if directory.process(node).is_some() => running.push(node),
             Answer::Silent => absent.push(node),
         }
     }
     if args.dry_run {
-        return dry_run(&folder, &absent, terminal.as_ref(), out);
+        return dry_run(&directory, &absent, terminal.as_ref(), out);
     }
-    let view = ready::start_all(&folder, &absent, terminal.as_ref()).await?;
+    let view = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
     if out.json {
         let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
         let leader = view.leader().map(|leader| view.name_of(leader.node));
         let json = json!({
-            "dir": folder.dir, "started": names(&absent), "running": names(&running), "leader": leader,
+            "dir": directory.dir, "started": names(&absent), "running": names(&running), "leader": leader,
         });
         return out.print(&json, String::new);
     }
     status::print(&view, out)?;
-    for node in not_members(&folder, &view) {
+    for node in not_members(&directory, &view) {
         out.note(&format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it"))?;
     }
-    out.note(&format!("\n{}", next_steps(&folder, &dir, absent.len())))
+    out.note(&format!("\n{}", next_steps(&directory, &dir, absent.len())))
 }
 
 /// Nodes that run here although the cluster has removed them: a removal that was not waited for.
-fn not_members(folder: &Folder, view: &View) -> Vec<String> {
+fn not_members(directory: &ClusterDirectory, view: &View) -> Vec<String> {
     let runs = |id: u64| view.rows.iter().any(|row| row.id() == Some(id) && row.status.is_some());
-    let nodes = folder.file.nodes.iter();
+    let nodes = directory.file.nodes.iter();
     let removed = nodes.filter(|node| runs(node.id.0) && view.has_member(node.id.0) == Some(false));
     removed.map(|node| node.name.clone()).collect()
 }
@@ -251,14 +251,14 @@ impl NewCluster {
     }
 
     fn tls_settings(&self) -> Option<TlsSettings> {
-        self.tls.then(|| TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() })
+        self.tls.then(|| TlsSettings { certificates: cert::DIRECTORY.into(), ..TlsSettings::default() })
     }
 }
 
 /// Opens the folder of an existing cluster. Fails if the arguments contradict it.
-pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, Failure> {
-    let folder = Folder::open(dir)?;
-    let file = &folder.file;
+pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterDirectory, Failure> {
+    let directory = ClusterDirectory::open(dir)?;
+    let file = &directory.file;
     let has = file.nodes.len();
     if let Some(nodes) = args.nodes.map(usize::from).filter(|nodes| *nodes != has) {
         let how = match nodes > has {
@@ -318,8 +318,8 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
         () if args.tls && file.tls.is_none() => Some(("TLS".into(), "--tls".into())),
         () => added.first().map(|(extra, _)| (format!("a port for {}", extra.serves), format!("{} P", extra.option))),
     };
-    let Some((what, option)) = missing else { return Ok(folder) };
-    if file.nodes.iter().any(|node| folder.process(node).is_some()) {
+    let Some((what, option)) = missing else { return Ok(directory) };
+    if file.nodes.iter().any(|node| directory.process(node).is_some()) {
         let how = format!("run `raftdeck down`, then `raftdeck up {option}`");
         return Err(format!("the nodes run without {what}; {how}").into());
     }
@@ -335,13 +335,18 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<Folder, 
     let mut planned = file.clone();
     if dry_run {
         change(&mut planned);
-        return Ok(Folder::planned(dir, planned)?);
+        return Ok(ClusterDirectory::planned(dir, planned)?);
     }
-    Ok(folder.change(change)?)
+    Ok(directory.change(change)?)
 }
 
-fn dry_run(folder: &Folder, absent: &[&NodeEntry], terminal: Option<&Terminal>, out: &Out) -> Result<(), Failure> {
-    let plans = absent.iter().enumerate().map(|(at, node)| folder.plan(node, terminal, at == 0));
+fn dry_run(
+    directory: &ClusterDirectory,
+    absent: &[&NodeEntry],
+    terminal: Option<&Terminal>,
+    out: &Out,
+) -> Result<(), Failure> {
+    let plans = absent.iter().enumerate().map(|(at, node)| directory.plan(node, terminal, at == 0));
     let plans = plans.collect::<Result<Vec<_>, String>>()?;
     let node =
         |(node, plan): (&&NodeEntry, &Vec<Vec<String>>)| json!({ "id": node.name, "name": node.name, "run": plan });
@@ -352,12 +357,12 @@ fn dry_run(folder: &Folder, absent: &[&NodeEntry], terminal: Option<&Terminal>, 
     })
 }
 
-fn next_steps(folder: &Folder, dir: &Path, started: usize) -> String {
+fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> String {
     let what = if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
-    let tab = folder.file.nodes.iter().find_map(|node| folder.tab(node));
+    let tab = directory.file.nodes.iter().find_map(|node| directory.tab(node));
     let attach = tab.and_then(|tab| tab.terminal.attach()).map(|attach| format!("  {attach}    show the nodes"));
     let at = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
-    let lines = std::iter::once(format!("{what} in {}", folder.dir.display())).chain(attach).chain([
+    let lines = std::iter::once(format!("{what} in {}", directory.dir.display())).chain(attach).chain([
         format!("  raftdeck{at} submit echo hello --wait    run a job"),
         format!("  raftdeck{at}    open the console"),
         format!("  raftdeck{at} down    stop the nodes"),
@@ -390,10 +395,10 @@ impl BoundPreview for Down {
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let folder = Folder::open(&context.cluster_args.local_dir("down")?)?;
-        let running = folder.file.nodes.iter().filter(|node| folder.process(node).is_some());
+        let directory = ClusterDirectory::open(&context.cluster_args.local_dir("down")?)?;
+        let running = directory.file.nodes.iter().filter(|node| directory.process(node).is_some());
         let running = Vec::from_iter(running.map(|node| &*node.name));
-        let question = format!("Stop cluster {}?", Target::of_folder(&folder).name());
+        let question = format!("Stop cluster {}?", Target::of_directory(&directory).name());
         let now =
             if running.is_empty() { "no node runs".to_owned() } else { format!("running: {}", running.join(", ")) };
         let note =
@@ -408,13 +413,13 @@ impl BoundPreview for Down {
 }
 
 async fn down(cluster_args: &ClusterArgs, is_now: bool, out: &Out) -> Result<(), Failure> {
-    let folder = Folder::open(&cluster_args.local_dir("down")?)?;
-    let nodes: Vec<&NodeEntry> = folder.file.nodes.iter().collect();
-    join_all(nodes.iter().map(|node| ready::adopt(&folder, node))).await;
-    let notice = (!is_now).then(|| folder.tell_if_jobs_take_long(out.caller.clone()));
-    let stopped = if is_now { folder.stop_now(&nodes) } else { folder.stop(&nodes) };
+    let directory = ClusterDirectory::open(&cluster_args.local_dir("down")?)?;
+    let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
+    join_all(nodes.iter().map(|node| ready::adopt(&directory, node))).await;
+    let notice = (!is_now).then(|| directory.tell_if_jobs_take_long(out.caller.clone()));
+    let stopped = if is_now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
     drop(notice);
-    nodes.iter().for_each(|node| folder.close_tab(node));
+    nodes.iter().for_each(|node| directory.close_tab(node));
     let (mut json, mut lines) = (Vec::new(), Vec::new());
     for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {
         let (pid, ended) = match stopped {
@@ -439,14 +444,14 @@ mod tests {
     /// Regression: a removal that timed out was completed later, and `up` did not report the node that still ran.
     #[test]
     fn a_removed_node_that_still_runs_is_reported() {
-        let folder = Folder::planned(Path::new("d"), new_file(ports::free(3).unwrap())).unwrap();
+        let directory = ClusterDirectory::planned(Path::new("d"), new_file(ports::free(3).unwrap())).unwrap();
         let row = |(member, node): (Member, u64)| {
             let voters = vec![1, 2];
             let membership = Some(Membership { voters: voters.clone(), ..Membership::default() });
             Row { member, status: Some(NodeStatus { node, voters, membership, ..NodeStatus::default() }) }
         };
-        let rows = Target::of_folder(&folder).members.into_iter().zip(1..).map(row).collect();
+        let rows = Target::of_directory(&directory).members.into_iter().zip(1..).map(row).collect();
         let view = View { rows, unreached: Vec::new() };
-        assert_eq!(not_members(&folder, &view), ["n3"]);
+        assert_eq!(not_members(&directory, &view), ["n3"]);
     }
 }

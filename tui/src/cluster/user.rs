@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::{
         ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview,
         Roles, Shown, roles,
@@ -353,7 +353,7 @@ async fn change_user(
 
 async fn change(target: &Target, name: &str, change: Change) -> Result<wire::ChangeUserReply, Failure> {
     let request = wire::ChangeUserRequest { name: name.to_owned(), change: Some(change) };
-    let reply = target.client_of_caller()?.change_user(request, CALL_WITHIN).await?;
+    let reply = target.client_of_caller()?.change_user(request, CALL_TIMEOUT).await?;
     if !reply.unconfirmed_nodes.is_empty() && reply.created.is_none() {
         let nodes = plain(&reply.unconfirmed_nodes.join(", "));
         target.caller.tell(&format!("not confirmed by {nodes}: the old rights apply there until it hears the leader"));

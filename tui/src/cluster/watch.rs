@@ -39,7 +39,7 @@ use tokio::{
 use crate::Out;
 
 /// A line waits this long for earlier ones of other nodes, so that an effect is not printed before its cause.
-const ORDER_WITHIN: Duration = Duration::from_millis(150);
+const REORDER_WINDOW: Duration = Duration::from_millis(150);
 
 /// The observations of a cluster. The connections end when this is dropped.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Streams {
     pub async fn next(&mut self) -> Line {
         loop {
             let next = self.waiting.first_entry();
-            let due = next.as_ref().map(|next| next.get().0 + ORDER_WITHIN);
+            let due = next.as_ref().map(|next| next.get().0 + REORDER_WINDOW);
             if let Some(next) = next.filter(|_| due.is_some_and(|due| due <= Instant::now())) {
                 return next.remove().1;
             }

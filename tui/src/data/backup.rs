@@ -26,7 +26,7 @@ use futures_util::future::join_all;
 use raftdeck_control::{
     caller::Caller,
     cluster::{
-        CALL_WITHIN, Target, View,
+        CALL_TIMEOUT, Target, View,
         groups::{State, only},
         members::name,
         one_node,
@@ -34,7 +34,7 @@ use raftdeck_control::{
     },
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
-    progress::Progress,
+    progress::ProgressLine,
     signals::Signals,
     text::{ms, now_ms},
 };
@@ -57,10 +57,10 @@ use crate::Out;
 const SILENT_MAX: Duration = Duration::from_secs(1);
 
 /// A busy node may have the newest log, so it gets more time than for `status`.
-const STATUS_WITHIN: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A group that seems to have no quorum gets this time to show that it has one.
-const NO_QUORUM_WITHIN: Duration = Duration::from_millis(500);
+const NO_QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node that sends no part for so long hangs.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
@@ -245,8 +245,8 @@ pub(super) fn corrupt_line(jobs: u64, ids: &[u64], is_final: bool) -> String {
 
 /// Creates a file in the same folder, which only its owner can read.
 pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(folder)?)
+    let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
 }
 
 /// Reads the copy as a restore would.
@@ -267,13 +267,13 @@ fn put_in_place(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], for
     if let Some(defect) = &defect {
         anyhow::ensure!(!path.exists(), "{defect}, so this file is not replaced; name a new one");
     }
-    let folder = draft.path().parent().map(File::open).transpose()?;
+    let directory = draft.path().parent().map(File::open).transpose()?;
     if force && defect.is_none() {
         draft.persist(path)?
     } else {
         draft.persist_noclobber(path)?
     };
-    folder.map_or(Ok(()), |folder| folder.sync_all())?;
+    directory.map_or(Ok(()), |directory| directory.sync_all())?;
     Ok(())
 }
 
@@ -294,14 +294,14 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
 
 /// Returns the nodes as they were at the start. Errors of the file begin with `place`.
 async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View, Failure> {
-    let view = View::gather_within(target, STATUS_WITHIN).await.reached()?.listing_groups();
+    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?.listing_groups();
     let groups = view.groups();
     let room = Room::of(file, &view)?;
     let mut has_copy = false;
     for group in &groups {
         let target = Target { group: (groups.len() > 1).then_some(group.id), ..target.clone() };
-        let within = if group.state >= State::NoQuorum { NO_QUORUM_WITHIN } else { CALL_WITHIN };
-        let is_copied = copy(&target, within, file, place, &room).await.map_err(|why| match target.group {
+        let timeout = if group.state >= State::NoQuorum { NO_QUORUM_TIMEOUT } else { CALL_TIMEOUT };
+        let is_copied = copy(&target, timeout, file, place, &room).await.map_err(|why| match target.group {
             Some(group) => format!("group {}: {}", group.0, why.message()).into(),
             None => why,
         })?;
@@ -323,12 +323,12 @@ struct Source {
 /// Appends one group. Asks one node after the other until one has sent everything. Returns false if none has a sound replica.
 async fn copy(
     target: &Target,
-    quorum_within: Duration,
+    quorum_timeout: Duration,
     file: &mut File,
     place: &str,
     room: &Room,
 ) -> Result<bool, Failure> {
-    let sources = match target.client_of_caller()?.members(quorum_within).await {
+    let sources = match target.client_of_caller()?.members(quorum_timeout).await {
         Ok(members) => {
             let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
             let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
@@ -337,7 +337,7 @@ async fn copy(
         Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
             return Err(message.into());
         }
-        Err(_) => replicas(&View::gather_within(target, STATUS_WITHIN).await.reached()?),
+        Err(_) => replicas(&View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?),
     };
     let start = file.stream_position()?;
     let mut whys: Vec<(&String, String)> = Vec::new();
@@ -394,8 +394,8 @@ fn replicas(view: &View) -> Vec<Source> {
 
 /// Appends an empty database for a group.
 fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> anyhow::Result<()> {
-    let (groups, folder) = (view.groups(), tempfile::tempdir()?);
-    let files = Directory::open(folder.path())?;
+    let (groups, directory) = (view.groups(), tempfile::tempdir()?);
+    let files = Directory::open(directory.path())?;
     let at_ms = view.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
     backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
     let (sealed, header) = backup::seal(&files)?;
@@ -444,7 +444,7 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Roo
         header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
     }
     room.check(file, header.bytes)?;
-    let (progress, mut done, total) = (Progress::new(&target.caller), 0, header.bytes);
+    let (progress, mut done, total) = (ProgressLine::new(&target.caller), 0, header.bytes);
     let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
     let what = format!("copying MB{group} from {}", source.name);
     file.write_all(&preface(target, header))?;
@@ -462,7 +462,7 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Roo
 
 /// Waits for `work`, and says so if it takes long: on a terminal, with the time so far.
 pub async fn patiently<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
-    let (mut work, progress, start) = (std::pin::pin!(work), Progress::new(caller), Instant::now());
+    let (mut work, progress, start) = (std::pin::pin!(work), ProgressLine::new(caller), Instant::now());
     while progress.is_shown() {
         match tokio::time::timeout(SILENT_MAX, &mut work).await {
             Ok(done) => return done,

@@ -3,7 +3,7 @@
 //! Without `--data`, it prepares all nodes of a folder, as `up` creates it; `up` then starts them. With `--data` it prepares
 //! one node of any cluster file, so that it can be called on each machine.
 //!
-//! Laws: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
+//! Invariants: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
 //! keeps the settings that protect data, unless the operator drops them (`settings`).
 
 mod etcd;
@@ -26,7 +26,7 @@ use raftdeck_control::{
         ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown,
     },
     failure::Failure,
-    launch::{CLUSTER_FILE, Folder, new_cluster_id},
+    launch::{CLUSTER_FILE, ClusterDirectory, new_cluster_id},
     text::{count, ms, shell_path},
 };
 use raftdeck_replica::storage::{
@@ -85,7 +85,7 @@ impl BoundPreview for Restore {
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let folder = match &self.data {
+        let cluster_dir = match &self.data {
             Some(data) => data.clone(),
             None => context.cluster_args.local_dir("restore")?,
         };
@@ -94,11 +94,11 @@ impl BoundPreview for Restore {
         let of_etcd = etcd::convert(source).map_err(|error| format!("{}: {error}", source.display()))?;
         let headers = check(of_etcd.as_ref().map_or(source, |converted| converted.backup.path()))?;
         let jobs = count(headers.iter().map(|header| header.jobs as usize).sum(), "job");
-        let now = if folder.exists() { "that folder exists" } else { "there is no such folder" };
+        let now = if cluster_dir.exists() { "that folder exists" } else { "there is no such folder" };
         let after = format!("a new cluster has {jobs} in {}, with the keys and users", count(headers.len(), "group"));
         Ok(Bound::as_given(Preview {
             note: "A restore never overwrites the data of a node.".into(),
-            ..Preview::new(format!("Restore {} into {}?", self.file.display(), folder.display()), now, after)
+            ..Preview::new(format!("Restore {} into {}?", self.file.display(), cluster_dir.display()), now, after)
         }))
     }
 }
@@ -108,7 +108,7 @@ struct Plan {
     file: ClusterFile,
     nodes: Vec<(NodeEntry, PathBuf)>,
     /// The folder that gets the cluster file.
-    folder: Option<PathBuf>,
+    cluster_dir: Option<PathBuf>,
 }
 
 async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<(), Failure> {
@@ -125,7 +125,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<()
     let old = settings::of(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
     let plan = match (&args.node, &args.data) {
         (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, header)?,
-        _ => Plan::for_folder(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
+        _ => Plan::for_directory(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
     };
     let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
     if has != wanted && of_etcd.is_none() {
@@ -144,7 +144,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<()
         |converted| converted.notes(&plan.file),
     );
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
-    let (cluster, folder) = (plan.file.cluster_id.clone(), plan.folder.clone());
+    let (cluster, cluster_dir) = (plan.file.cluster_id.clone(), plan.cluster_dir.clone());
     blocking("the state is written for each node", move || plan.execute(&backup)).await?;
     let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
     let (gaps, mut lines) = gaps(&headers);
@@ -158,8 +158,8 @@ async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<()
         let nodes = count(names.len(), "node");
         let what = of_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
         let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
-        match folder {
-            Some(folder) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&folder)),
+        match cluster_dir {
+            Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),
             None => done + &lines,
         }
     })
@@ -211,13 +211,13 @@ async fn check_settings(
         return Ok(());
     }
     let losses = losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    let how = if old.is_none() && plan.folder.is_some() { "add --tls" } else { "change the new cluster file" };
+    let how = if old.is_none() && plan.cluster_dir.is_some() { "add --tls" } else { "change the new cluster file" };
     Err(format!("{losses}: {how}, or restore anyway with --drop-settings").into())
 }
 
 fn count_users(path: &Path) -> Result<usize, BackupError> {
-    let folder = tempfile::tempdir()?;
-    let files = Directory::open(folder.path())?;
+    let temp_dir = tempfile::tempdir()?;
+    let files = Directory::open(temp_dir.path())?;
     backup::read(File::open(path)?, |group, at, part| match group {
         GroupId::FIRST => files.write_at(BACKUP, at, part).map_err(|source| StorageError::Io { file: BACKUP, source }),
         _ => Ok(()),
@@ -258,19 +258,19 @@ impl Plan {
         let (file, node) = node_of_file(cluster_args, name)?;
         check_founder(&node)?;
         check_id(&file, &header.cluster_id)?;
-        Ok(Plan { file, nodes: vec![(node, data.to_owned())], folder: None })
+        Ok(Plan { file, nodes: vec![(node, data.to_owned())], cluster_dir: None })
     }
 
     /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters or, with
     /// several groups, nodes, and the settings of `old`.
-    fn for_folder(
+    fn for_directory(
         cluster_args: &ClusterArgs,
         args: &Restore,
         header: &BackupHeader,
         old: Option<&ClusterFile>,
     ) -> Result<Plan, Failure> {
         let dir = cluster_args.local_dir("restore")?;
-        let mut file = if Folder::exists(&dir) {
+        let mut file = if ClusterDirectory::exists(&dir) {
             existing(&dir, &args.new, true)?.file
         } else {
             let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
@@ -288,9 +288,9 @@ impl Plan {
             file.cluster_id = new_cluster_id();
         }
         file.nodes.iter_mut().for_each(|node| node.joins = false);
-        let folder = Folder::planned(&dir, file)?;
-        let nodes = folder.file.nodes.iter().map(|node| (node.clone(), folder.home(node))).collect();
-        Ok(Plan { file: folder.file, nodes, folder: Some(dir) })
+        let cluster_dir = ClusterDirectory::planned(&dir, file)?;
+        let nodes = cluster_dir.file.nodes.iter().map(|node| (node.clone(), cluster_dir.home(node))).collect();
+        Ok(Plan { file: cluster_dir.file, nodes, cluster_dir: Some(dir) })
     }
 
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
@@ -319,9 +319,9 @@ impl Plan {
         for (directory, (_, data)) in directories.iter().zip(&self.nodes) {
             directory.give_to_owner().map_err(|e| failed(data, &e))?;
         }
-        match &self.folder {
-            Some(dir) if Folder::open(dir).map_or(true, |folder| folder.file != self.file) => {
-                Folder::create(dir, &self.file).map(|_| ()).map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
+        match &self.cluster_dir {
+            Some(dir) if ClusterDirectory::open(dir).map_or(true, |cluster_dir| cluster_dir.file != self.file) => {
+                ClusterDirectory::create(dir, &self.file).map(|_| ()).map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
             }
             Some(_) | None => Ok(()),
         }

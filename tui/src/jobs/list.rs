@@ -2,7 +2,7 @@
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::{
         Context, Execute, Impact, Outcome, Roles,
         jobs::filter::{self, JobFilter},
@@ -148,7 +148,7 @@ async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure
 async fn show(target: &Target, args: &ShowArgs, out: &Out) -> Result<(), Failure> {
     let id = args.id;
     let reply =
-        target.client_of_caller()?.get(JobId(id), 0, CALL_WITHIN).await.map_err(|error| job_error(id, &error))?;
+        target.client_of_caller()?.get(JobId(id), 0, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
     let job = reply.job.ok_or_else(|| format!("job {id}: no such job"))?;
     if args.payload {
         return out.bytes(&job.payload);

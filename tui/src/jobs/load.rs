@@ -5,7 +5,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::{ActionKind, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, Shown, roles},
     failure::Failure,
     load::{Load, News, Totals},
@@ -112,7 +112,7 @@ impl Second {
 async fn run(target: &Target, args: &LoadArgs, out: &Out) -> Result<(), Failure> {
     let mut signals = Signals::of(&target.caller).context("load")?;
     // Fails at once without a cluster, or if it accepts no jobs.
-    target.client_of_caller()?.members(CALL_WITHIN).await?;
+    target.client_of_caller()?.members(CALL_TIMEOUT).await?;
     let mut load = Load::start(Arc::new(target.client()?), args.rate);
     let until = async {
         tokio::select! {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         ActionKind, Bound, BoundPreview, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview,
         Roles, roles,
@@ -401,7 +401,7 @@ fn settings(schedule: &wire::Schedule) -> Values<29> {
 
 /// Reads a schedule with its history.
 async fn find(client: &Client, name: &str) -> Result<Option<wire::ScheduleStatus>, Failure> {
-    match client.schedules(name, CALL_WITHIN).await {
+    match client.schedules(name, CALL_TIMEOUT).await {
         Ok(reply) => Ok(reply
             .schedules
             .into_iter()
@@ -447,18 +447,18 @@ async fn add(client: &Client, args: &Add, out: &Out) -> Result<(), Failure> {
     let schedule = args.schedule(job, out);
     let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
     let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replace, session: None };
-    let reply = client.call(request, CALL_WITHIN).await?;
+    let reply = client.call(request, CALL_TIMEOUT).await?;
     let what = if reply.changed { "added" } else { "exists already" };
     let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
     // The schedule is there, whether this read succeeds or not.
-    let read = client.schedules(&args.name, CALL_WITHIN).await.map(|reply| reply.schedules).unwrap_or_default();
+    let read = client.schedules(&args.name, CALL_TIMEOUT).await.map(|reply| reply.schedules).unwrap_or_default();
     let upcoming = read.into_iter().next().map(|status| status.upcoming_ms).filter(|times| !times.is_empty());
     print(&args.name, &reply, &what, &upcoming.unwrap_or_else(|| Vec::from_iter(reply.next_ms)), out)
 }
 
 async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleReply, Failure> {
     let request = ChangeScheduleRequest { name: name.to_owned(), change: Some(change), session: None };
-    Ok(client.call(request, CALL_WITHIN).await?)
+    Ok(client.call(request, CALL_TIMEOUT).await?)
 }
 
 fn done(name: &str, reply: &ScheduleReply, what: &str, out: &Out) -> Result<(), Failure> {
@@ -476,7 +476,7 @@ fn print(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64], out
 }
 
 async fn history(client: &Client, name: &str, out: &Out) -> Result<(), Failure> {
-    let reply = client.schedules(name, CALL_WITHIN).await?;
+    let reply = client.schedules(name, CALL_TIMEOUT).await?;
     let fires = reply.schedules.into_iter().next().map(|status| status.history).unwrap_or_default();
     let to_json = |fire: &wire::ScheduleFire| {
         let mut json = json!({ "scheduled_at_ms": fire.scheduled_at_ms, "job": fire.job });

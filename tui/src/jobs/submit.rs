@@ -1,6 +1,6 @@
 //! `raftdeck submit`: submits one job, or one for each of many files.
 //!
-//! Laws:
+//! Invariants:
 //! - all files are checked before anything is sent: if one is too large, the error names it and no job is submitted;
 //! - a job's id is printed only when a majority holds the job;
 //! - many files are sent in bulks, and a bulk is atomic; if a later bulk fails, the error says how many jobs were submitted.
@@ -21,10 +21,10 @@ use clap::{
 };
 use raftdeck_control::{
     caller::Caller,
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::{ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, roles},
     failure::Failure,
-    progress::Progress,
+    progress::ProgressLine,
     submission,
     text::{add_bytes, excerpt, job_output, job_state, values},
 };
@@ -166,11 +166,11 @@ async fn run(target: &Target, args: &Submit, out: &Out) -> Result<(), Failure> {
     }
     let is_single = args.bulk.is_empty() && files.len() == 1;
     let mut waiting = Vec::new();
-    let (mut done, progress) = (0, Progress::new(&target.caller));
+    let (mut done, progress) = (0, ProgressLine::new(&target.caller));
     for bulk in bulks(&files)? {
         progress.count("submitting jobs", done as u64, Some(files.len() as u64));
         let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
-        let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_WITHIN).await;
+        let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_TIMEOUT).await;
         let submitted = submitted.map_err(|error| match done {
             0 => error.to_string(),
             _ => format!("{error}; {done} of {} jobs were submitted", files.len()),
@@ -294,7 +294,7 @@ async fn finish(
     wait: Option<Duration>,
     out: &Out,
 ) -> Result<(), Failure> {
-    let deadline = wait.map(|within| Instant::now() + within);
+    let deadline = wait.map(|timeout| Instant::now() + timeout);
     let mut incomplete = None;
     for (job, file) in submitted {
         let file = file.as_ref().map(|path| path.display().to_string());
@@ -302,7 +302,7 @@ async fn finish(
         let Some(deadline) = deadline else {
             // The job of an earlier submit with the same key may have run since.
             let known = match job.duplicate {
-                true => client.get(JobId(job.id), job.index, CALL_WITHIN).await.ok().and_then(|reply| reply.job),
+                true => client.get(JobId(job.id), job.index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
                 false => None,
             };
             // Scripts read the bare id.
@@ -348,7 +348,7 @@ pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> 
     let Submitted { id, index, .. } = *job;
     let last_seen = match client.wait(JobId(id), deadline.saturating_duration_since(Instant::now())).await {
         Ok(Some(finished)) => return Ok(finished),
-        Ok(None) => client.get(JobId(id), index, CALL_WITHIN).await.ok().and_then(|reply| reply.job),
+        Ok(None) => client.get(JobId(id), index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
         Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
         Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => None,
     };
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_split_into_bulks_within_the_limits_unless_one_is_too_large() {
+    fn files_are_split_into_bulk_requests_within_the_limits_unless_one_is_too_large() {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str, bytes: usize| {
             let path = dir.path().join(name);

@@ -1,6 +1,6 @@
 //! `bench`: starts or finds the clusters that `raftdeck_bench` measures, and prints the results.
 //!
-//! Law: however the call ends, the processes and the folder of a temporary cluster are removed ([`Temporary`]).
+//! Invariant: however the call ends, the processes and the folder of a temporary cluster are removed ([`Temporary`]).
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use raftdeck_control::{
     cluster::{ClusterArgs, Target, View, ready, temporary::Temporary},
     commands::{self, ANYBODY, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown},
     failure::Failure,
-    launch::{Folder, binary, new_file, ports, process},
+    launch::{ClusterDirectory, binary, new_file, ports, process},
     signals::Signals,
 };
 use raftdeck_shared::{client::Credentials, cluster::Handler};
@@ -154,11 +154,11 @@ impl Site {
         file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
         let nodes = Temporary::create("bench", parent, &file)?;
         let view = nodes.start().await?;
-        Ok(Site { target: Target::of_folder(&nodes.folder), view, own: Some(nodes) })
+        Ok(Site { target: Target::of_directory(&nodes.directory), view, own: Some(nodes) })
     }
 
-    fn folder(&self) -> Result<&Folder, String> {
-        self.own.as_ref().map(|own| &own.folder).ok_or_else(|| "a running cluster is left as it is".to_owned())
+    fn directory(&self) -> Result<&ClusterDirectory, String> {
+        self.own.as_ref().map(|own| &own.directory).ok_or_else(|| "a running cluster is left as it is".to_owned())
     }
 }
 
@@ -176,9 +176,9 @@ impl Cluster for Site {
     }
 
     fn pids(&self) -> BTreeMap<String, u32> {
-        if let Ok(folder) = self.folder() {
-            let nodes = folder.file.nodes.iter();
-            return nodes.filter_map(|node| Some((node.name.clone(), folder.process(node)?.pid))).collect_map();
+        if let Ok(directory) = self.directory() {
+            let nodes = directory.file.nodes.iter();
+            return nodes.filter_map(|node| Some((node.name.clone(), directory.process(node)?.pid))).collect_map();
         }
         let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
         let local = self.view.rows.iter().filter(|row| is_local(&row.member.api));
@@ -187,15 +187,15 @@ impl Cluster for Site {
     }
 
     fn data_dir(&self) -> Option<PathBuf> {
-        self.folder().ok().map(|folder| folder.dir.clone())
+        self.directory().ok().map(|directory| directory.dir.clone())
     }
 
     fn kill_leader(&self) -> LocalBoxFuture<'_, Result<(String, Instant), String>> {
         Box::pin(async {
             let view = View::gather(&self.target).await;
             let name = view.name_of(view.leader_id().ok_or("no leader to kill")?);
-            let folder = self.folder()?;
-            let process = folder.process(folder.node(&name)?).ok_or_else(|| format!("{name} is not running"))?;
+            let directory = self.directory()?;
+            let process = directory.process(directory.node(&name)?).ok_or_else(|| format!("{name} is not running"))?;
             let killed = Instant::now();
             process.kill();
             Ok((name, killed))
@@ -204,10 +204,10 @@ impl Cluster for Site {
 
     fn restart(&self, node: String) -> LocalBoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let folder = self.folder()?;
-            let started = folder.restart_node(&node)?;
-            ready::one(folder, folder.node(&node)?, &started).await?;
-            ready::caught_up(folder, &node).await
+            let directory = self.directory()?;
+            let started = directory.restart_node(&node)?;
+            ready::one(directory, directory.node(&node)?, &started).await?;
+            ready::caught_up(directory, &node).await
         })
     }
 }

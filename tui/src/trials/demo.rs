@@ -3,7 +3,7 @@
 //! Without a terminal it prints what happens instead. It kills the leader on the way, and fails unless every acknowledged job
 //! ends as it was meant to.
 //!
-//! Law: however it ends (done, failed, interrupted), its nodes are stopped and its folder is removed ([`Temporary`]).
+//! Invariant: however it ends (done, failed, interrupted), its nodes are stopped and its folder is removed ([`Temporary`]).
 
 use std::{
     io::{self, IsTerminal as _},
@@ -42,7 +42,7 @@ use crate::{Out, Streams, jobs::load::conclude, with_console::WithConsole};
 const SECONDS_DEFAULT: u64 = 20;
 
 /// A new leader is elected within this time, also at classroom speed.
-const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(30);
+const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 const HINT: &str = "Try this: K kills the leader, E replays the election, 4 jobs, ? all keys";
 const HINT_SLOW: &str = "Try this: s submits a job, K kills the leader, x cuts it off, ? all keys";
@@ -91,7 +91,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
         file.executor.lease_ms = LEASE_MS;
     }
     let nodes = Temporary::create("demo", None, &file)?;
-    let target = Target::of_folder(&nodes.folder);
+    let target = Target::of_directory(&nodes.directory);
     signals.or("demo", nodes.start()).await?;
     if !io::stdout().is_terminal() || out.json {
         return signals.or("demo", narrate(&target, args, out)).await;
@@ -134,14 +134,14 @@ async fn narrate(target: &Target, args: &Demo, out: &Out) -> Result<(), Failure>
 
 /// Kills the leader after a while, and restarts it.
 async fn script(target: &Target, length: Duration, sender: EventSender) -> Result<(), Failure> {
-    let folder = target.local("demo")?;
+    let directory = target.local("demo")?;
     let start = Instant::now();
     let say = async |text: String| {
         // The receiver ends only together with the script.
         let _ = sender.notice(format!("demo: {text}")).await;
     };
     let view = View::gather(target).await;
-    let nodes = folder.file.nodes.len();
+    let nodes = directory.file.nodes.len();
     if let Some(leader) = view.leader() {
         say(format!("{}, {} leads in term {}", count(nodes, "node"), view.name_of(leader.node), leader.term)).await;
     }
@@ -154,7 +154,7 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
     let killed = Instant::now();
     kill(target, row).await.map_err(|why| format!("demo: {why}"))?;
     if nodes >= 3 {
-        let next = poll::until(NEXT_LEADER_WITHIN, async || -> Result<_, Failure> {
+        let next = poll::until(NEXT_LEADER_TIMEOUT, async || -> Result<_, Failure> {
             let view = View::gather(target).await;
             Ok(match view.leader().filter(|next| next.term > leader.term) {
                 Some(next) => Seen::Done(view.name_of(next.node)),
@@ -166,8 +166,8 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
     let until_restart = (length / 2).saturating_sub(start.elapsed());
     tokio::time::sleep(until_restart).await;
     // Not on another thread: after an interrupt, that could start a node when the others are stopped already.
-    let started = folder.restart_node(&name)?;
-    ready::one(folder, folder.node(&name)?, &started).await?;
+    let started = directory.restart_node(&name)?;
+    ready::one(directory, directory.node(&name)?, &started).await?;
     say(format!("{name} is back, pid {}", started.process.pid)).await;
     tokio::time::sleep(length.saturating_sub(start.elapsed())).await;
     Ok(())

@@ -127,7 +127,7 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
     print_to_stderr("starting the nodes ..");
     let cluster = signals.or("learn", throwaway::start("learn", &entry.scenario)).await?;
-    raftdeck_console::learn(&Target::of_folder(&cluster.folder), entry.lesson, console_args).await?;
+    raftdeck_console::learn(&Target::of_directory(&cluster.directory), entry.lesson, console_args).await?;
     if let Some(next) = library::lessons()?.get(entry.number).filter(|_| entry.number > 0) {
         print_to_stderr(&format!("next lesson: raftdeck learn {}", next.name));
     }

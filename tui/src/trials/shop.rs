@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_control::cluster::CALL_WITHIN;
+use raftdeck_control::cluster::CALL_TIMEOUT;
 use raftdeck_shared::{
     client::Client,
     wire::NewJob,
@@ -36,7 +36,7 @@ async fn submit(client: Arc<Client>, rate: u32) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for job in (FIRST_ORDER..).flat_map(jobs_of_order) {
         ticks.tick().await;
-        let _ = client.submit(job, CALL_WITHIN).await; // The operator may break the cluster at any time.
+        let _ = client.submit(job, CALL_TIMEOUT).await; // The operator may break the cluster at any time.
     }
 }
 

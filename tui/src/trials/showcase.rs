@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use raftdeck_control::{
     cluster::{
-        CALL_WITHIN, Target,
+        CALL_TIMEOUT, Target,
         poll::{self, Seen},
     },
     failure::Failure,
@@ -49,9 +49,9 @@ pub(super) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
     };
     let schedule =
         Schedule { name: "sales-report".into(), cron: "*/10 * * * * *".into(), job: Some(job), ..Schedule::default() };
-    client.call(SetScheduleRequest { schedule: Some(schedule), ..Default::default() }, CALL_WITHIN).await?;
+    client.call(SetScheduleRequest { schedule: Some(schedule), ..Default::default() }, CALL_TIMEOUT).await?;
     let limits = QueueLimits { queue: QUEUE.into(), running: Some(RUNNING_MAX), ..QueueLimits::default() };
-    client.call(SetLimitsRequest { limits: Some(limits), session: None }, CALL_WITHIN).await?;
+    client.call(SetLimitsRequest { limits: Some(limits), session: None }, CALL_TIMEOUT).await?;
     keys.put("config/checkout/currency", "EUR").await?;
 
     tasks.spawn(submit_pipelines(client));
@@ -63,8 +63,8 @@ pub(super) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
 
 /// The cluster refuses a job until a worker has registered its handler.
 async fn wait_for_handlers(client: &Client, handlers: &[&str]) -> Result<(), Failure> {
-    poll::until(CALL_WITHIN, async || -> Result<_, Failure> {
-        let workers = client.workers(CALL_WITHIN).await?.workers;
+    poll::until(CALL_TIMEOUT, async || -> Result<_, Failure> {
+        let workers = client.workers(CALL_TIMEOUT).await?.workers;
         let known = Vec::from_iter(workers.iter().flat_map(|worker| &worker.handlers).map(String::as_str));
         Ok(match handlers.iter().find(|handler| !known.contains(handler)) {
             Some(handler) => Seen::NotYet(format!("demo: no worker has registered {handler}")),
@@ -96,10 +96,10 @@ async fn submit_pipelines(client: Arc<Client>) {
     };
     loop {
         let parts = (1..=PARTS).map(|part| job("encode_video", format!(r#"{{"part":{part},"of":{PARTS}}}"#))).collect();
-        if let Ok(parts) = client.submit_bulk(parts, CALL_WITHIN).await {
+        if let Ok(parts) = client.submit_bulk(parts, CALL_TIMEOUT).await {
             let after = parts.iter().map(|part| After { job: part.id, ..After::default() }).collect();
             let _ = client
-                .submit(NewJob { after, ..job("publish_video", r#"{"channel":"products"}"#.into()) }, CALL_WITHIN)
+                .submit(NewJob { after, ..job("publish_video", r#"{"channel":"products"}"#.into()) }, CALL_TIMEOUT)
                 .await;
         }
         sleep(PIPELINE_EVERY).await;

@@ -1,7 +1,7 @@
 //! `raftdeck sim`: a simulated cluster, the same for the same seed.
 //!
 //! With a file it plays a scenario and prints its transcript. Without a file it runs many seeds with random faults, on all
-//! cores, and prints a summary. A seed that breaks a law is reduced to the faults that it needs, and printed as the command that
+//! cores, and prints a summary. A seed that breaks an invariant is reduced to the faults that it needs, and printed as the command that
 //! runs it again.
 //!
 //! On a terminal, the console shows the scenario, or the one seed, instead.
@@ -129,7 +129,7 @@ fn options(args: &Sim) -> SwarmOptions {
 fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failure> {
     let started = Instant::now();
     let options = options(args);
-    // Seeds that are done, those of them that broke a law, and the time of the last report.
+    // Seeds that are done, those of them that broke an invariant, and the time of the last report.
     let progress = Mutex::new((0_u64, 0_u64, started));
     let outcomes = run_seeds(seeds.clone(), &options, |outcome| {
         let (done, broken, reported_at) = &mut *progress.lock().expect("no holder panics");
@@ -155,16 +155,16 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
     let elections = reached.get("elected").copied().unwrap_or_default();
     let (mut violations, mut lines) = (Vec::new(), Vec::new());
     let mut failure = None;
-    for (outcome, law) in outcomes.iter().filter_map(|outcome| Some((outcome, outcome.violation.as_ref()?))) {
-        let (seed, law) = (outcome.seed, law.to_string());
+    for (outcome, violation) in outcomes.iter().filter_map(|outcome| Some((outcome, outcome.violation.as_ref()?))) {
+        let (seed, violation) = (outcome.seed, violation.to_string());
         let shrinks = !args.no_shrink && args.only.is_none() && violations.len() < SHRUNK_MAX;
         let needed = shrinks.then(|| shrink(outcome, &options, SHRINK_TRIES_MAX));
         let again = again(args, seed, needed.as_ref().or(options.only.as_ref()));
-        lines.push(format!("seed {seed}: {law}"));
-        failure.get_or_insert(format!("seed {seed}: {law}; again: {again}"));
+        lines.push(format!("seed {seed}: {violation}"));
+        failure.get_or_insert(format!("seed {seed}: {violation}; again: {again}"));
         violations.push(json!({
             "seed": seed,
-            "law": law,
+            "law": violation,
             "faults": outcome.counts.injected.len(), // that took effect
             "needed": needed.map(|needed| needed.len()),
             "again": again,

@@ -28,7 +28,7 @@ fn plan(terminal: &str, variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn a_path_in_raftdeck_node_names_the_program() {
+fn a_path_in_raftdeck_node_names_the_binary() {
     for (variables, expected) in [
         (&[("RAFTDECK_NODE", "./old")][..], "/old --cluster "),
         (&[("RAFTDECK_NODE", "old")], "/raftdeck-node --cluster "),

@@ -165,8 +165,8 @@ fn help_and_version_succeed() {
 
 #[test]
 fn a_simulation_without_a_terminal_prints_its_transcript() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("a.scn");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.scn");
     std::fs::write(&file, "cluster 1\nexpect no leader\n").unwrap();
     let file = file.to_str().unwrap();
     assert_eq!(call(&["sim", file, "--seed", "3"]), ok("cluster 1\nexpect no leader"));
@@ -286,16 +286,16 @@ async fn files_are_submitted_in_bulk_unless_one_is_too_large() {
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     std::fs::write(path("b"), "two").unwrap();
     std::fs::write(path("a"), "one").unwrap();
-    let folder = dir.path().to_str().unwrap();
+    let directory = dir.path().to_str().unwrap();
     let expected = ok(&format!("17 {}\n18 {}", path("a"), path("b")));
-    assert_eq!(call_at(&fake, &["submit", "echo", "--bulk", folder]).await, expected);
+    assert_eq!(call_at(&fake, &["submit", "echo", "--bulk", directory]).await, expected);
     let json = r#"{"id":19,"state":"completed","index":42,"result":"done","error":null,"attempt":2}"#;
     assert_eq!(call_at(&fake, &["submit", "echo", "--file", &path("b"), "--wait", "--json"]).await, ok(json));
     let sent: Vec<_> = fake.script.lock().unwrap().submitted.iter().map(|job| job.payload.clone()).collect();
     assert_eq!(sent, ["one", "two", "two"]);
     std::fs::write(path("c"), vec![0; (1 << 20) + 1]).unwrap();
     let line = format!("{}: payload is 1048577 bytes, the limit is 1048576", path("c"));
-    assert_eq!(call_at(&fake, &["submit", "echo", "--bulk", folder]).await, error(1, &line));
+    assert_eq!(call_at(&fake, &["submit", "echo", "--bulk", directory]).await, error(1, &line));
     let key = ["submit", "echo", "--idempotency-key", "k", "--file", &path("a"), "--file", &path("b")];
     assert_eq!(call_at(&fake, &key).await, error(2, "--idempotency-key names one job, and 2 files are 2 jobs"));
     assert_eq!(fake.script.lock().unwrap().submitted.len(), 3);
@@ -463,10 +463,10 @@ fn a_replay_without_a_terminal_explains_its_error() {
 
 #[test]
 fn an_animated_picture_starts_at_the_start_of_the_recording_by_default() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let recording = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/pictures/demo.jsonl");
     let draw = |name: &str, more: &[&str]| {
-        let file = folder.path().join(name);
+        let file = directory.path().join(name);
         let words = ["replay", recording, "--svg", file.to_str().unwrap(), "--for", "2s"];
         let (code, _, err) = call(&[&words, more].concat());
         assert_eq!((code, err.as_str()), (0, ""));

@@ -7,13 +7,13 @@ use std::{
     process::{Command, Output},
 };
 
-use raftdeck_control::launch::{folder::Folder, process};
-use raftdeck_test_support::wait::{WITHIN, block_for, wanted};
+use raftdeck_control::launch::{directory::ClusterDirectory, process};
+use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
 
 use super::{raftdeck, result_of};
 
 /// Writes a script that is run instead of the node.
-fn program(dir: &Path, script: &str) -> String {
+fn binary(dir: &Path, script: &str) -> String {
     let path = dir.join("node");
     fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -27,7 +27,7 @@ fn call(dir: &Path, node: &str, arguments: &[&str]) -> (i32, String, String) {
 #[test]
 fn up_prints_the_error_of_a_node_that_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
-    let node = program(dir.path(), "echo starting >&2; echo error: port 7101 is in use >&2; echo bye >&2; exit 1");
+    let node = binary(dir.path(), "echo starting >&2; echo error: port 7101 is in use >&2; echo bye >&2; exit 1");
     let (code, stdout, stderr) = call(dir.path(), &node, &["up", "--nodes", "1", "--json"]);
     assert_eq!((code, stdout.as_str(), stderr.as_str()), (1, "", "error: n1: port 7101 is in use\n"));
     let (code, stdout, _) = call(dir.path(), &node, &["logs", "-n", "2"]);
@@ -40,9 +40,9 @@ fn up_prints_the_error_of_a_node_that_does_not_start() {
 }
 
 #[test]
-fn a_second_up_that_contradicts_the_folder_is_refused() {
+fn a_second_up_that_contradicts_the_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let node = program(dir.path(), "echo error: no >&2; exit 1");
+    let node = binary(dir.path(), "echo error: no >&2; exit 1");
     let handlers = dir.path().join("handlers.toml");
     fs::write(&handlers, "[handlers.count]\ncommand = [\"wc\", \"-w\"]\n").unwrap();
     assert_eq!(call(dir.path(), &node, &["up", "--nodes", "3", "--dir", "d"]).0, 1);
@@ -71,12 +71,12 @@ fn a_second_up_that_contradicts_the_folder_is_refused() {
 #[test]
 fn a_node_that_never_answers_can_be_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let node = program(dir.path(), "exec sleep 600");
+    let node = binary(dir.path(), "exec sleep 600");
     let mut up =
         raftdeck(&["up", "--nodes", "1"]).current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).spawn().unwrap();
     // The program runs as soon as its pid is recorded. It never answers, so the test does not wait for `up`.
     let pid = dir.path().join(".raftdeck/n1/pid");
-    block_for("a pid", WITHIN, || wanted(fs::read_to_string(&pid)?, |text| text.ends_with('\n')));
+    block_for("a pid", TIMEOUT, || wanted(fs::read_to_string(&pid)?, |text| text.ends_with('\n')));
     up.kill().unwrap();
     up.wait().unwrap();
     let (code, _, stderr) = call(dir.path(), &node, &["restart", "n2"]);
@@ -98,7 +98,7 @@ fn a_node_that_never_answers_can_be_killed() {
 fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
     let dir = tempfile::tempdir().unwrap();
     // Like a node, the script writes to the tab and to the log, because tmux may lose the last output of a process.
-    let node = program(dir.path(), "for log; do :; done; echo \"error: in a tab: $*\" | tee -a \"$log\"; exit 1");
+    let node = binary(dir.path(), "for log; do :; done; echo \"error: in a tab: $*\" | tee -a \"$log\"; exit 1");
     let up = || call(dir.path(), &node, &["up", "--nodes", "1", "--tabs"]);
     if Command::new("tmux").arg("-V").output().is_err() {
         let (code, stdout, _) = up();
@@ -121,7 +121,7 @@ fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
     assert_eq!(up(), (1, String::new(), line));
     assert_eq!(tab(), first);
     // The error of the previous start is not repeated.
-    program(dir.path(), "exit 1");
+    binary(dir.path(), "exit 1");
     let none = format!("error: n1: ended at its start and logged nothing (log: {})\n", log.display());
     assert_eq!(up(), (1, String::new(), none));
     let socket = first.split(' ').nth(2).unwrap();
@@ -135,7 +135,7 @@ fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
 /// Runs a command that starts n1, and returns the new pid line. The script never answers, so the command is then killed.
 fn pid_after(mut call: Command, home: &Path, before: &str) -> String {
     let mut call = call.spawn().unwrap();
-    let pid = block_for("a pid", WITHIN, || {
+    let pid = block_for("a pid", TIMEOUT, || {
         wanted(fs::read_to_string(home.join("pid"))?, |pid| pid.ends_with('\n') && pid != before)
     });
     call.kill().unwrap();
@@ -170,7 +170,7 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
     let windows = |format: &str| String::from_utf8(tmux.run(&["list-windows", "-F", format]).unwrap().stdout).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let node = program(dir.path(), "exec sleep 600");
+    let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(arguments);
         call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("TMUX", &variable);
@@ -185,19 +185,19 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let (code, _, stderr) = result_of(&call(&["kill", "n1", "--hard"]).output().unwrap());
     assert_eq!((code, stderr.as_str()), (0, ""), "{second}");
     let pane = || String::from_utf8(tmux.run(&["capture-pane", "-p", "-t", "n1"]).unwrap().stdout).unwrap();
-    block_for("the exit status", WITHIN, || {
+    block_for("the exit status", TIMEOUT, || {
         wanted(pane(), |pane| pane.contains("n1 ended with status 137; enter closes this"))
     });
-    let folder = Folder::open(&dir.path().join(".raftdeck")).unwrap();
-    let n1 = folder.node("n1").unwrap();
-    assert_eq!(folder.show_tab(n1), Ok("it is in tmux".into()));
+    let directory = ClusterDirectory::open(&dir.path().join(".raftdeck")).unwrap();
+    let n1 = directory.node("n1").unwrap();
+    assert_eq!(directory.show_tab(n1), Ok("it is in tmux".into()));
     assert_eq!(windows("#{window_name} #{window_active}"), "mine 0\nn1 down 1\n");
     let third = pid_after(call(&["restart", "n1"]), &home, &second);
     let pid = third.split(' ').next().unwrap();
-    assert_eq!(folder.close_ended_tab(n1), Err(format!("n1 is running, pid {pid}: kill it first")));
+    assert_eq!(directory.close_ended_tab(n1), Err(format!("n1 is running, pid {pid}: kill it first")));
     assert_eq!(result_of(&call(&["down"]).output().unwrap()).1, format!("n1 stopped (pid {pid})\n"));
     assert_eq!(windows("#{window_name}"), "mine\n", "the operator's window stays open");
-    assert_eq!(folder.show_tab(n1), Err("n1 has no tab".into()));
+    assert_eq!(directory.show_tab(n1), Err("n1 has no tab".into()));
 }
 
 /// Scripts that replace the terminals' own programs: each records its calls, opens a "tab" by running the command, and prints
@@ -239,7 +239,7 @@ fn fake_terminals(dir: &Path) -> std::path::PathBuf {
 fn a_node_runs_in_a_tab_of_a_zellij_that_cannot_keep_the_focus() {
     let dir = tempfile::tempdir().unwrap();
     let path = format!("{}:{}", fake_terminals(dir.path()).display(), std::env::var("PATH").unwrap());
-    let node = program(dir.path(), "exec sleep 600");
+    let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(arguments);
         call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("PATH", &path).env("ZELLIJ", "0");
@@ -261,7 +261,7 @@ fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
     };
     let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
     let dir = tempfile::tempdir().unwrap();
-    let node = program(dir.path(), "exec sleep 600");
+    let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(&[&["--dir", "c#S;"], arguments].concat());
         call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("TMUX", &variable);
@@ -280,7 +280,7 @@ fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
     let dir = tempfile::tempdir().unwrap();
     let bin = fake_terminals(dir.path());
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
-    let node = program(dir.path(), "exec sleep 600");
+    let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(arguments);
         call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("PATH", &path).envs(variables);
@@ -291,7 +291,7 @@ fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
     let launched = fs::read_to_string(home.join("launched")).unwrap();
     assert_eq!(first.split(' ').next(), Some(launched.trim()));
     let own = launched.trim().parse().unwrap();
-    block_for("the program", WITHIN, || wanted(process::program(own), |name| name.as_deref() == Some("sleep")));
+    block_for("the program", TIMEOUT, || wanted(process::program(own), |name| name.as_deref() == Some("sleep")));
     let record = fs::read_to_string(home.join("tab")).unwrap();
     assert!(record.starts_with("kitty tab ") && record.ends_with(" 7\n"), "{record}");
     // A restart ends the node, then its tab, and opens another.
@@ -314,7 +314,7 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     let dir = tempfile::tempdir().unwrap();
     let bin = fake_terminals(dir.path());
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
-    let node = program(dir.path(), "exit 1");
+    let node = binary(dir.path(), "exit 1");
     let call = |arguments: &[&str], variables: &[(&str, &str)]| {
         let mut call = raftdeck(&[&["up", "--nodes", "2", "--dry-run"], arguments].concat());
         call.current_dir(dir.path())
@@ -323,11 +323,11 @@ fn a_dry_run_prints_the_commands_without_running_them() {
             .envs(variables.iter().copied());
         result_of(&call.output().unwrap())
     };
-    let folder = dir.path().join(".raftdeck");
+    let directory = dir.path().join(".raftdeck");
     let (code, stdout, stderr) = call(&["--bg"], &[]);
     assert_eq!((code, stderr.as_str()), (0, ""));
     let line = |n: u8| {
-        let (file, data) = (folder.join("cluster.toml"), folder.join(format!("n{n}")));
+        let (file, data) = (directory.join("cluster.toml"), directory.join(format!("n{n}")));
         format!("{node} --cluster {} --node n{n} --data {}\n", file.display(), data.display())
     };
     assert_eq!(stdout, line(1) + &line(2));
@@ -344,7 +344,7 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     assert_eq!((code, stderr.as_str()), (1, known));
     let (code, stdout, _) = call(&["--terminal", "kitty", "--json"], &[]);
     assert!(code == 0 && stdout.contains("[\"kitty\",\"@\",\"launch\",\"--type=tab\","), "{stdout}");
-    assert!(!folder.exists(), "no folder is created");
+    assert!(!directory.exists(), "no folder is created");
     let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
     assert!(calls.lines().all(|line| line == "kitty @ ls"), "the terminal is only queried: {calls}");
 }

@@ -18,14 +18,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, transport::Endpoint};
 
 use super::{
-    WITHIN,
+    TIMEOUT,
     routing::{in_group, job, queue, start, until},
     users::add_user,
 };
 
 /// Waits until every group has a leader.
 async fn ready(cluster: &Cluster) {
-    cluster.client(None).limits(WITHIN).await.unwrap();
+    cluster.client(None).limits(TIMEOUT).await.unwrap();
 }
 
 async fn open(plain: &mut JobsClient<Channel>) -> impl FnMut() -> Option<SessionCall> + use<> {
@@ -154,13 +154,13 @@ async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_cal
         let mut answers = plain.calls(tokio_stream::iter([frame])).await.unwrap().into_inner();
         let is_submit = |answer: &wire::Answer| matches!(answer.outcome, Some(Outcome::Submit(_)));
         let submitted = async { while !answers.message().await.unwrap().unwrap().answers.iter().any(is_submit) {} };
-        tokio::time::timeout(WITHIN, submitted).await.expect("the submit waits behind the claims");
+        tokio::time::timeout(TIMEOUT, submitted).await.expect("the submit waits behind the claims");
         streams.push(answers);
     }
 
     drop(streams);
     let mut taken = 0;
-    wait_for("a job that no claim takes whose caller has gone", WITHIN, async || {
+    wait_for("a job that no claim takes whose caller has gone", TIMEOUT, async || {
         plain.submit(submit.clone()).await?;
         let jobs = plain.claim(claim(0)).await?.into_inner().jobs;
         taken += usize::from(jobs.is_empty());
@@ -282,12 +282,12 @@ async fn a_forwarded_call_keeps_its_user_role_and_queues() {
     let bob = add_user(&cluster, "bob", "worker", &[]);
     let nodes = cluster.file.nodes.iter().map(|node| node.api.to_string());
     let client = Client::with_credentials(cluster.credentials(), nodes).unwrap();
-    client.limits(WITHIN).await.unwrap();
-    let hidden = client.submit(NewJob { queue: other.into(), ..job("bench", 2) }, WITHIN).await.unwrap().id;
+    client.limits(TIMEOUT).await.unwrap();
+    let hidden = client.submit(NewJob { queue: other.into(), ..job("bench", 2) }, TIMEOUT).await.unwrap().id;
     let claim = wire::ClaimRequest { handlers: vec!["bench".into()], ..claim(0, None) };
     for place in 0..3 {
         let (mut alice, mut bob) = (jobs(connect(&alice, place)), jobs(connect(&bob, place)));
-        wait_for("the users", WITHIN, async || Ok(bob.open_session(wire::OpenSessionRequest {}).await?)).await;
+        wait_for("the users", TIMEOUT, async || Ok(bob.open_session(wire::OpenSessionRequest {}).await?)).await;
         let mut next = open(&mut alice).await;
         let bulk =
             wire::SubmitBulkRequest { jobs: [2, 3, 4].map(|group| job("bench", group)).to_vec(), session: next() };
@@ -324,15 +324,15 @@ async fn a_forwarded_call_keeps_its_user_role_and_queues() {
 async fn parents_schedules_and_locks_of_other_groups_count() {
     let cluster = start(1, 1);
     let client = cluster.client(None);
-    let submit = async |job| client.submit(job, WITHIN).await;
+    let submit = async |job| client.submit(job, TIMEOUT).await;
     let parent = submit(NewJob { events: vec!["go".into()], ..job("own", 2) }).await.unwrap().id;
     let child = submit(after(parent, "", job("own", 3))).await.unwrap().id;
     let last = submit(after(child, "", job("own", 4))).await.unwrap().id;
-    let read = async |id| client.get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap();
+    let read = async |id| client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap();
     assert_eq!(read(parent).await.dependents, [child]);
     let tree = Vec::from_iter(read(last).await.dependencies.iter().map(|line| (line.depth, line.state())));
     assert_eq!(tree, [(0, JobState::Blocked), (1, JobState::Blocked), (2, JobState::Unspecified)]);
-    client.cancel(JobId(parent), WITHIN).await.unwrap();
+    client.cancel(JobId(parent), TIMEOUT).await.unwrap();
     for (job, code) in [
         (after(parent, "", job("own", 3)), Code::OutOfRange),
         (after(parent + 9, "run", job("own", 3)), Code::NotFound),
@@ -391,7 +391,7 @@ async fn a_group_that_is_down_gets_an_event_later_and_stops_no_worker() {
     let cluster = start(4, 1);
     let client = cluster.client(None);
     let submit = async |group| {
-        client.submit(NewJob { events: vec!["go".into()], ..job("own", group) }, WITHIN).await.unwrap().id
+        client.submit(NewJob { events: vec!["go".into()], ..job("own", group) }, TIMEOUT).await.unwrap().id
     };
     let (down, up) = (submit(2).await, submit(3).await);
     let statuses = cluster.all_statuses().await;
@@ -422,16 +422,16 @@ async fn keep_finished_counts_for_the_cluster() {
     let client = cluster.client(None);
     let mut ids = Vec::new();
     for queue in ["audit".into()].into_iter().chain([2, 2, 2, 3, 4, 3, 4, 3].map(queue)) {
-        ids.push(client.submit(NewJob { queue, delay_ms: 600_000, ..job("echo", 2) }, WITHIN).await.unwrap().id);
-        client.cancel(JobId(ids[ids.len() - 1]), WITHIN).await.unwrap();
+        ids.push(client.submit(NewJob { queue, delay_ms: 600_000, ..job("echo", 2) }, TIMEOUT).await.unwrap().id);
+        client.cancel(JobId(ids[ids.len() - 1]), TIMEOUT).await.unwrap();
         tokio::time::sleep(Duration::from_millis(3)).await; // Jobs that finish in the same millisecond go together.
     }
     ids.drain(1..5);
     let listed = async || {
-        let jobs = client.list(wire::ListRequest::default(), WITHIN).await?.jobs;
+        let jobs = client.list(wire::ListRequest::default(), TIMEOUT).await?.jobs;
         wanted(Vec::from_iter(jobs.iter().rev().map(|job| job.id)), |listed| *listed == ids)
     };
-    wait_for("the newest jobs alone", WITHIN, listed).await;
+    wait_for("the newest jobs alone", TIMEOUT, listed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -440,25 +440,25 @@ async fn a_parent_counts_for_as_long_as_it_exists() {
     let client = cluster.client(None);
     let mut parents = Vec::new();
     for _ in 0..2 {
-        parents.push(client.submit(job("echo", 2), WITHIN).await.unwrap().id);
+        parents.push(client.submit(job("echo", 2), TIMEOUT).await.unwrap().id);
         until(&client, parents[parents.len() - 1], JobState::Completed).await;
     }
     // They expire at once, and push the parents out of the last 10,000.
     let many = vec![NewJob { expires_ms: Some(1), ..job("own", 2) }; 1000];
     let mut last = 0;
     for _ in 0..11 {
-        last = client.submit_bulk(many.clone(), WITHIN).await.unwrap()[999].id;
+        last = client.submit_bulk(many.clone(), TIMEOUT).await.unwrap()[999].id;
     }
     until(&client, last, JobState::Discarded).await;
     client
         .in_group(GroupId(2))
-        .call(wire::DeleteRequest { ids: vec![parents[1]], session: None }, WITHIN)
+        .call(wire::DeleteRequest { ids: vec![parents[1]], session: None }, TIMEOUT)
         .await
         .unwrap();
     for group in [2, 3] {
-        let child = client.submit(after(parents[0], "", job("own", group)), WITHIN).await.unwrap();
+        let child = client.submit(after(parents[0], "", job("own", group)), TIMEOUT).await.unwrap();
         assert_eq!(child.state(), JobState::Available);
-        let refused = client.submit(after(parents[1], "", job("own", group)), WITHIN).await;
+        let refused = client.submit(after(parents[1], "", job("own", group)), TIMEOUT).await;
         assert!(matches!(refused, Err(ClientError::Refused { code: Code::OutOfRange, .. })), "{refused:?}");
     }
 }

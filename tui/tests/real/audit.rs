@@ -5,7 +5,7 @@ use raftdeck_shared::wire;
 use raftdeck_test_support::cluster::Cluster;
 use serde_json::Value;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 fn entries(cluster: &Cluster, options: &[&str]) -> Vec<Value> {
     let output = cluster.call(&[&["audit", "--json"], options].concat());
@@ -61,7 +61,7 @@ async fn entries_have_arguments_and_outcomes_and_are_found_behind_many_events() 
     }
     let client = cluster.client(None);
     let event = wire::EventRequest { name: "e".into(), ..Default::default() };
-    try_join_all((0..300).map(|_| client.call(event.clone(), WITHIN))).await.unwrap();
+    try_join_all((0..300).map(|_| client.call(event.clone(), TIMEOUT))).await.unwrap();
     // From here on, only the state database has the entries.
     cluster.run("snapshot n1");
     cluster.run("restart n1");

@@ -9,7 +9,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::cluster::Cluster;
 
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn payload(number: usize) -> Vec<u8> {
     format!("{number:05}").repeat(20_000).into_bytes()
@@ -21,12 +21,12 @@ async fn work(client: &Client, count: usize) -> Vec<usize> {
     while numbers.len() < count {
         let (worker, handlers, max_jobs) = ("w".into(), vec!["other".into()], (count - numbers.len()).min(20) as u32);
         let claim = ClaimRequest { worker, handlers, max_jobs, lease_ms: 60_000, ..ClaimRequest::default() };
-        let jobs = client.call(claim, WITHIN).await.unwrap().jobs;
+        let jobs = client.call(claim, TIMEOUT).await.unwrap().jobs;
         assert!(!jobs.is_empty(), "{} jobs are missing", count - numbers.len());
         for job in jobs {
             let number = str::from_utf8(&job.payload[..5]).unwrap().parse().unwrap();
             assert!(job.payload == payload(number), "job {}", job.id);
-            client.ack(JobId(job.id), LeaseToken(job.token), Default::default(), WITHIN).await.unwrap();
+            client.ack(JobId(job.id), LeaseToken(job.token), Default::default(), TIMEOUT).await.unwrap();
             numbers.push(number);
         }
     }
@@ -51,9 +51,9 @@ async fn backlog_waits_on_disk(nodes: u16, jobs: usize) {
     for number in 0..jobs {
         let (handler, payload) = ("other".into(), payload(number).into());
         let job = NewJob { handler, payload, allow_unknown_handler: true, ..NewJob::default() };
-        ids.push(JobId(client.submit(job, WITHIN).await.unwrap().id));
+        ids.push(JobId(client.submit(job, TIMEOUT).await.unwrap().id));
     }
-    let stored = async |number: usize| client.get(ids[number], 0, WITHIN).await.unwrap().job.unwrap().payload;
+    let stored = async |number: usize| client.get(ids[number], 0, TIMEOUT).await.unwrap().job.unwrap().payload;
     assert!(stored(jobs / 2).await == payload(jobs / 2));
     cluster.run(&format!("cancel {}", ids[jobs / 2]));
     cluster.run(&format!("retry {}", ids[jobs / 2]));

@@ -17,12 +17,12 @@ use raftdeck_shared::{
     wire::{ClaimRequest, Job, JobState, NewJob, NodeStatus, Role},
 };
 use raftdeck_test_support::{
-    cluster::{CallOutput, Cluster, kill_9, node_program},
+    cluster::{CallOutput, Cluster, kill_9, node_binary},
     wait::{wait_for, wanted},
 };
 use serde_json::json;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const HANDLERS: &str = "[handlers.later]\nexternal = true\n";
 
@@ -31,7 +31,7 @@ fn later(payload: &str) -> NewJob {
 }
 
 async fn job(cluster: &Cluster, id: u64) -> Job {
-    let job = cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap();
+    let job = cluster.client(None).get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap();
     // The reason is not stored: it follows from the workers of the cluster.
     Job { wait_reason: Default::default(), ..job }
 }
@@ -43,7 +43,7 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
     let client = old.client(None);
     let done = old.call(&["submit", "echo", "done", "--wait", "--json"]).json()["id"].as_u64().unwrap();
     let keyed = NewJob { idempotency_key: "order-1".into(), ..later("keyed") };
-    let key = client.submit(keyed.clone(), WITHIN).await.unwrap().id;
+    let key = client.submit(keyed.clone(), TIMEOUT).await.unwrap().id;
     old.call(&["pause", "mail", "--json"]).json();
     let claim = ClaimRequest {
         worker: "lost".into(),
@@ -60,17 +60,17 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
             let (client, acknowledged, stop) = (old.client(None), Arc::clone(&acknowledged), Arc::clone(&stop));
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    let id = client.submit(later(&format!("of client {n}")), WITHIN).await.unwrap().id;
+                    let id = client.submit(later(&format!("of client {n}")), TIMEOUT).await.unwrap().id;
                     acknowledged.lock().unwrap().push(id);
                 }
             })
         })
         .collect();
-    wait_for("some load", WITHIN, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 200)).await;
+    wait_for("some load", TIMEOUT, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 200)).await;
     let before = acknowledged.lock().unwrap().clone();
     let file = old.path("jobs.backup");
     let path = file.to_str().unwrap();
-    let (leader, output) = wait_for("a backup within one term", WITHIN, async || {
+    let (leader, output) = wait_for("a backup within one term", TIMEOUT, async || {
         let _ = fs::remove_file(&file);
         let leader = old.wait_for_leader().await;
         let output = old.call(&["backup", path, "--json"]).json();
@@ -99,18 +99,18 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
         assert_eq!(job(&new, id).await, job(&old, id).await);
     }
     let client = new.client(None);
-    let again = client.submit(keyed, WITHIN).await.unwrap();
+    let again = client.submit(keyed, TIMEOUT).await.unwrap();
     assert_eq!((again.id, again.duplicate), (key, true));
     let queues = new.call(&["queues", "--json"]).json();
     assert!(queues["queues"].as_array().unwrap().iter().any(|q| q["name"] == "mail" && q["paused"] == true));
     // The worker is gone with the old cluster: its lease ends, and another one gets the job.
-    wait_for("the lease to end", WITHIN, async || {
+    wait_for("the lease to end", TIMEOUT, async || {
         wanted(job(&new, leased.id).await, |job| job.state() != JobState::Running)
     })
     .await;
 
     // Neither cluster notices the other, and the new one takes no id that the old one may have given out.
-    let next = client.submit(later("new"), WITHIN).await.unwrap().id;
+    let next = client.submit(later("new"), TIMEOUT).await.unwrap().id;
     assert!(next > acknowledged.lock().unwrap().iter().max().unwrap() + 1_000_000, "{next}");
     assert_ne!(new.wait_until_equal().await[0].cluster_id, old.wait_until_equal().await[0].cluster_id);
     let output = new.call(&["restore", path]);
@@ -123,7 +123,7 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     let mut cluster = Cluster::start(3, HANDLERS);
     let mut ids = Vec::new();
     for n in 0..20 {
-        ids.push(cluster.client(None).submit(later(&n.to_string()), WITHIN).await.unwrap().id);
+        ids.push(cluster.client(None).submit(later(&n.to_string()), TIMEOUT).await.unwrap().id);
     }
     let statuses = cluster.wait_until_equal().await;
     kill_9(statuses.iter().filter(|status| status.name != "n1").map(|status| status.pid));
@@ -151,7 +151,7 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     }
     cluster.call(&["add", "n4", "--json"]).json();
     // One of the lost nodes returns, and still belongs to the old cluster.
-    let mut lost = Command::new(node_program())
+    let mut lost = Command::new(node_binary())
         .args(["--node", "n2", "--cluster"])
         .arg(cluster.path("old.toml"))
         .arg("--data")
@@ -161,8 +161,8 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
         .unwrap();
     let old = raftdeck_shared::cluster::ClusterFile::load(&cluster.path("old.toml")).unwrap();
     let api = old.node("n2").unwrap().api.to_string();
-    let returned = wait_for("n2 to ask for votes", WITHIN, async || {
-        let status = raftdeck_control::cluster::one_node::status(&Credentials::None, &api, WITHIN).await?;
+    let returned = wait_for("n2 to ask for votes", TIMEOUT, async || {
+        let status = raftdeck_control::cluster::one_node::status(&Credentials::None, &api, TIMEOUT).await?;
         wanted(status, |status| status.role() == Role::PreCandidate)
     })
     .await;
@@ -182,7 +182,7 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     let old = Cluster::start(1, HANDLERS);
     let mut ids = Vec::new();
     for n in 0..3 {
-        ids.push(old.client(None).submit(later(&n.to_string()), WITHIN).await.unwrap().id);
+        ids.push(old.client(None).submit(later(&n.to_string()), TIMEOUT).await.unwrap().id);
     }
     let backup = old.path("jobs.backup").to_str().unwrap().to_owned();
     old.call(&["backup", &backup, "--json"]).json();
@@ -215,10 +215,10 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     new.reload();
     (0..2).for_each(|place| new.spawn(place));
     for id in &ids {
-        let restored = client.get(JobId(*id), 0, WITHIN).await.unwrap().job.unwrap();
+        let restored = client.get(JobId(*id), 0, TIMEOUT).await.unwrap().job.unwrap();
         assert_eq!(Job { wait_reason: Default::default(), ..restored }, job(&old, *id).await);
     }
-    ids.push(client.submit(later("new"), WITHIN).await.unwrap().id);
+    ids.push(client.submit(later("new"), TIMEOUT).await.unwrap().id);
     (0..2).for_each(|place| new.kill(place));
 
     write_file("one", 1);
@@ -226,7 +226,7 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     assert_eq!((&recovered["cluster"], &recovered["new_cluster"]), (&"two".into(), &"one".into()));
     new.spawn(0);
     for id in ids {
-        assert_eq!(client.get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap().state(), JobState::Available);
+        assert_eq!(client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap().state(), JobState::Available);
     }
 }
 
@@ -308,7 +308,7 @@ async fn equal_replicas() -> (Cluster, String) {
 }
 
 #[tokio::test]
-async fn a_recovery_takes_the_sound_one_of_two_equal_replicas() {
+async fn a_recovery_takes_the_healthy_one_of_two_equal_replicas() {
     let (cluster, payload) = equal_replicas().await;
     corrupt(&cluster, "n2", 1);
     cluster.run("restart n1");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raftdeck_test_support::cluster::{CallOutput, Cluster, node_program};
+use raftdeck_test_support::cluster::{CallOutput, Cluster, node_binary};
 
 fn assert_refused(output: &CallOutput, code: i32, line: &str) {
     assert_eq!(
@@ -12,7 +12,7 @@ fn assert_refused(output: &CallOutput, code: i32, line: &str) {
 }
 
 fn node(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
-    let output = std::process::Command::new(node_program()).args(arguments).env("RUST_LOG", "off").output().unwrap();
+    let output = std::process::Command::new(node_binary()).args(arguments).env("RUST_LOG", "off").output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&*cluster.path("").to_string_lossy(), "DIR/");
     CallOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
 }
@@ -96,12 +96,12 @@ fn input_is_taken_as_typed_or_refused_with_its_cause() {
     let latin1 = cluster.command(&["submit", "echo"]).arg(OsStr::from_bytes(b"M\xfcller")).output().unwrap();
     assert!(latin1.status.success() && cluster.run("job 1 --json").contains("TfxsbGVy"), "{latin1:?}");
 
-    let folder = cluster.path("in");
-    fs::create_dir(&folder).unwrap();
+    let directory = cluster.path("in");
+    fs::create_dir(&directory).unwrap();
     for name in ["a", "b", ".DS_Store"] {
-        fs::write(folder.join(name), name).unwrap();
+        fs::write(directory.join(name), name).unwrap();
     }
-    let bulk = format!("submit echo --bulk {}", folder.display());
+    let bulk = format!("submit echo --bulk {}", directory.display());
     assert_eq!(cluster.run(&bulk).lines().count(), 2);
     for (line, cause) in [
         (format!("{bulk} --unique import"), "--unique names one job, and 2 files"),

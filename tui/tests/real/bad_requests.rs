@@ -8,7 +8,7 @@ use raftdeck_shared::{
 use raftdeck_test_support::cluster::Cluster;
 use tonic::Code;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 const YEAR_MS: u64 = 365 * 86_400_000;
 
@@ -23,7 +23,7 @@ async fn refusals<T: Clone, R: OperationRequest>(
     for mistake in mistakes {
         let mut value = valid.clone();
         mistake(&mut value);
-        match client.call(request(value), WITHIN).await.err() {
+        match client.call(request(value), TIMEOUT).await.err() {
             Some(ClientError::Refused { code: Code::InvalidArgument, message }) => lines += &(message + "\n"),
             other => panic!("expected a refusal, got {other:?} after:\n{lines}"),
         }

@@ -10,7 +10,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::cluster::Cluster;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 struct Player {
     client: Client,
@@ -39,28 +39,28 @@ impl Player {
                     "run" => NewJob { handler: words[1].into(), ..job },
                     _ => NewJob { after: vec![After { job: self.ids[words[2]], ..Default::default() }], ..job },
                 };
-                let submitted = client.submit(job, WITHIN).await?;
+                let submitted = client.submit(job, TIMEOUT).await?;
                 self.ids.insert(words[0].into(), submitted.id);
                 job_state(submitted.state).into()
             }
-            "cancel" => job_state(client.cancel(id, WITHIN).await?.state).into(),
-            "retry" => match client.retry(id, WITHIN).await? {
+            "cancel" => job_state(client.cancel(id, TIMEOUT).await?.state).into(),
+            "retry" => match client.retry(id, TIMEOUT).await? {
                 reply if reply.refused.is_empty() => job_state(reply.state).into(),
                 _ => "refused".into(),
             },
             "resume" => {
                 let reply =
-                    client.call(RetryRequest { id: id.0, keep_waiting: true, ..Default::default() }, WITHIN).await?;
-                client.retry_dependents(&[id], WITHIN).await?;
+                    client.call(RetryRequest { id: id.0, keep_waiting: true, ..Default::default() }, TIMEOUT).await?;
+                client.retry_dependents(&[id], TIMEOUT).await?;
                 job_state(reply.state).into()
             }
-            "state" => job_state(client.get(id, 0, WITHIN).await?.job.unwrap().state).into(),
+            "state" => job_state(client.get(id, 0, TIMEOUT).await?.job.unwrap().state).into(),
             "wait" | "wait-briefly" => {
-                let timeout = if verb == "wait" { WITHIN } else { Duration::from_millis(300) };
+                let timeout = if verb == "wait" { TIMEOUT } else { Duration::from_millis(300) };
                 client.wait(id, timeout).await?.map_or("timeout", |job| job_state(job.state)).into()
             }
             "list" => {
-                let jobs = client.search(query, WITHIN, |_| ControlFlow::Continue(())).await?.jobs;
+                let jobs = client.search(query, TIMEOUT, |_| ControlFlow::Continue(())).await?.jobs;
                 let listed = self.ids.iter().filter(|(_, id)| jobs.iter().any(|job| job.id == **id));
                 if jobs.is_empty() {
                     "none".into()
@@ -69,16 +69,16 @@ impl Player {
                 }
             }
             "count" => {
-                let summary = client.summarize(query, WITHIN).await?;
+                let summary = client.summarize(query, TIMEOUT).await?;
                 self.as_of = summary.as_of;
                 summary.jobs.to_string()
             }
-            "causes" => format!("{} groups", client.summarize(query, WITHIN).await?.groups.len()),
+            "causes" => format!("{} groups", client.summarize(query, TIMEOUT).await?.groups.len()),
             _ => {
                 let (action, which) = verb.split_once('-').unwrap();
                 let as_of = if which == "counted" { self.as_of.clone() } else { String::new() };
                 let request = BulkRequest { action: action.into(), query: rest.into(), as_of, ..Default::default() };
-                client.bulk(request, WITHIN, |_| ()).await?.done.to_string()
+                client.bulk(request, TIMEOUT, |_| ()).await?.done.to_string()
             }
         })
     }

@@ -10,13 +10,13 @@ use std::{
 
 use raftdeck_control::launch::process::Process;
 use raftdeck_shared::wire::ClaimRequest;
-use raftdeck_test_support::cluster::{CallOutput, Cluster, node_program};
+use raftdeck_test_support::cluster::{CallOutput, Cluster, node_binary};
 use serde_json::Value;
 
 /// A benchmark that creates its cluster in a folder below `dir`.
 fn bench(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftdeck"));
-    command.arg("bench").args(arguments).arg("--dir").arg(dir).env("RAFTDECK_NODE_PROGRAM", node_program());
+    command.arg("bench").args(arguments).arg("--dir").arg(dir).env("RAFTDECK_NODE_PROGRAM", node_binary());
     command.env_remove("TMUX").env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").stdin(Stdio::null());
     command
 }
@@ -28,7 +28,7 @@ fn is_empty(dir: &Path) -> bool {
 #[test]
 fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
     raftdeck_test_support::admission::alone();
-    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
+    let dir = raftdeck_test_support::directory::TestDirectory::in_memory();
     let arguments =
         ["--workload", "w1,w3", "--clients", "8", "--payload", "64", "--seconds", "1", "--limits", "--json"];
     let output = CallOutput::of(&bench(dir.path(), &arguments).output().unwrap());
@@ -64,9 +64,9 @@ fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
 }
 
 #[test]
-fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
+fn an_interrupted_bench_stops_its_nodes_and_removes_its_directory() {
     raftdeck_test_support::admission::under_load();
-    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
+    let dir = raftdeck_test_support::directory::TestDirectory::in_memory();
     let mut call =
         bench(dir.path(), &["--seconds", "600"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(call.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -75,15 +75,15 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_folder() {
         assert!(warning.starts_with("warning: not optimized") && warning.contains(": n1, n2, n3, bench;"), "{warning}");
     }
     assert!(lines.next().unwrap().starts_with("w1, 64 clients, second 1 of 600: "));
-    let folder = fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().path();
-    let node = |name: &str| fs::read_to_string(folder.join(name).join("pid")).unwrap().parse::<Process>().unwrap();
+    let directory = fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().path();
+    let node = |name: &str| fs::read_to_string(directory.join(name).join("pid")).unwrap().parse::<Process>().unwrap();
     let nodes = ["n1", "n2", "n3"].map(node);
     assert!(nodes.iter().all(Process::is_alive));
     let pid = rustix::process::Pid::from_child(&call);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     assert_eq!(lines.find(|line| line.starts_with("error: ")).unwrap(), "error: bench: interrupted");
     assert_eq!(call.wait().unwrap().code(), Some(1));
-    assert!(nodes.iter().all(|node| node.ended_by(Instant::now() + super::WITHIN)));
+    assert!(nodes.iter().all(|node| node.ended_by(Instant::now() + super::TIMEOUT)));
     assert!(is_empty(dir.path()));
 }
 
@@ -92,7 +92,7 @@ fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
     raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
-    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
+    let dir = raftdeck_test_support::directory::TestDirectory::in_memory();
     let output = CallOutput::of(&bench(dir.path(), &["--connect", &api, "--seconds", "1", "--json"]).output().unwrap());
     assert_eq!(
         (output.code, &output.json()["errors"]),
@@ -116,7 +116,7 @@ async fn bench_does_not_count_a_job_as_lost_when_its_lease_ends() {
     let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let arguments = ["--connect", &api, "--workload", "w3", "--seconds", "1", "--handler", "load", "--json"];
-    let dir = raftdeck_test_support::folder::TestFolder::in_memory();
+    let dir = raftdeck_test_support::directory::TestDirectory::in_memory();
     let call = bench(dir.path(), &arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let claim = ClaimRequest {
         worker: "silent".into(),

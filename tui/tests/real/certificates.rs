@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 
 use raftdeck_control::launch::certificates::hosts_in;
-use raftdeck_test_support::cluster::{CallOutput, Cluster, node_program};
+use raftdeck_test_support::cluster::{CallOutput, Cluster, node_binary};
 
 fn one_node() -> Cluster {
     let cluster = Cluster::of_file(|ports| {
@@ -27,7 +27,7 @@ fn openssl(cluster: &Cluster, line: &str) -> bool {
 const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
 #[test]
-fn cert_signs_with_an_authority_of_openssl() {
+fn cert_signs_with_a_ca_of_openssl() {
     let cluster = one_node();
     if !openssl(&cluster, "req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.pem -subj /O=Corp/CN=Root") {
         return;
@@ -58,7 +58,7 @@ fn a_certificate_that_cannot_be_used_gets_a_plain_error() {
             "-addext basicConstraints=CA:FALSE -addext subjectAltName={names} -addext extendedKeyUsage={usages}"
         );
         openssl(&cluster, &format!("req -x509 {key} {files} {extensions} {digest}"));
-        let check = Command::new(node_program())
+        let check = Command::new(node_binary())
             .args(["check", "--machine"])
             .arg(cluster.path("cluster.toml"))
             .output()
@@ -87,7 +87,7 @@ fn a_certificate_that_cannot_be_used_gets_a_plain_error() {
 }
 
 #[test]
-fn a_renewal_keeps_names_and_roles_also_under_a_new_authority() {
+fn a_renewal_keeps_names_and_roles_also_under_a_new_ca() {
     let cluster = one_node();
     let has_names = || {
         let hosts = hosts_in(&cluster.path("certs/node.n1.crt"));
@@ -109,7 +109,7 @@ fn a_renewal_keeps_names_and_roles_also_under_a_new_authority() {
 }
 
 #[tokio::test]
-async fn init_writes_a_folder_for_each_machine_from_which_its_node_starts() {
+async fn init_writes_a_directory_for_each_machine_from_which_its_node_starts() {
     let mut cluster = Cluster::empty();
     let (output, port) = (cluster.path("new").display().to_string(), cluster.ports.base().to_string());
     let init = [
@@ -133,7 +133,7 @@ async fn init_writes_a_folder_for_each_machine_from_which_its_node_starts() {
         let keys = Vec::from_iter(files.filter(|file| file.ends_with(".key")));
         assert_eq!(keys, [format!("node.{name}.key")]);
         assert_eq!(fs::metadata(certs.join(&keys[0])).unwrap().permissions().mode() & 0o777, 0o600);
-        let mut command = Command::new(node_program());
+        let mut command = Command::new(node_binary());
         command.args(["--cluster", &format!("{name}/cluster.toml"), "--node", name, "--data", &format!("{name}/data")]);
         // The port that `init` has chosen for metrics may belong to another test.
         command.args(["--metrics", &cluster.ports.metrics(u16::try_from(place).unwrap() + 1).to_string()]);
@@ -144,7 +144,7 @@ async fn init_writes_a_folder_for_each_machine_from_which_its_node_starts() {
         |words: &[&str]| Cluster::call_elsewhere(&[&["--cluster", &format!("{output}/cluster.toml")], words].concat());
     let runs =
         async || raftdeck_test_support::wait::wanted(call(&["submit", "echo", "hi", "--wait"]), |done| done.code == 0);
-    raftdeck_test_support::wait::wait_for("a job", super::WITHIN, runs).await;
+    raftdeck_test_support::wait::wait_for("a job", super::TIMEOUT, runs).await;
     assert_eq!(call(&["cert", "renew"]).code, 0);
     let read = |path: &str| fs::read(cluster.path(path)).unwrap();
     assert_eq!(read("new/certs/node.n2.crt"), read("new/machines/n2/certs/node.n2.crt"));
@@ -152,8 +152,8 @@ async fn init_writes_a_folder_for_each_machine_from_which_its_node_starts() {
 
 #[test]
 fn init_refuses_hosts_that_cannot_work() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = folder.path().join("new");
+    let directory = tempfile::tempdir().unwrap();
+    let output = directory.path().join("new");
     for (hosts, why) in [
         ("a:7101", "without a user or a port"),
         ("root@a", "without a user or a port"),
@@ -169,7 +169,7 @@ fn init_refuses_hosts_that_cannot_work() {
 }
 
 #[test]
-fn cert_loses_no_key_of_an_authority_and_signs_nothing_that_outlasts_it() {
+fn cert_loses_no_key_of_a_ca_and_signs_nothing_that_outlasts_it() {
     let cluster = one_node();
     let read = |name: &str| fs::read_to_string(cluster.path("certs").join(name)).unwrap();
     fs::write(cluster.path("certs/ca.key"), "precious").unwrap();

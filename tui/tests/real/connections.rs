@@ -7,7 +7,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::cluster::{Cluster, kill_9};
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 /// More than a listener serves.
 const IDLE: usize = 1200;
@@ -38,7 +38,7 @@ async fn idle_connections_keep_no_client_no_console_and_no_node_out() {
     let _idle = (idle(&api).await, idle(&peer).await);
 
     let job = NewJob { handler: "echo".into(), ..Default::default() };
-    cluster.client(Some(&leader.name)).submit(job, WITHIN).await.expect("a new client is served");
+    cluster.client(Some(&leader.name)).submit(job, TIMEOUT).await.expect("a new client is served");
     let mut console = AdminClient::new(channel(&api).unwrap());
     let mut events = console.observe(ObserveRequest::default()).await.expect("a console is served").into_inner();
     assert!(events.message().await.unwrap().is_some());

@@ -8,7 +8,7 @@ use raftdeck_test_support::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::terminal::{Terminal, WITHIN, console};
+use super::terminal::{TIMEOUT, Terminal, console};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dumb_terminal_gets_one_line_instead_of_the_console() {
@@ -23,8 +23,8 @@ async fn a_dumb_terminal_gets_one_line_instead_of_the_console() {
 async fn the_terminal_is_restored_however_the_console_ends() {
     let cluster = Cluster::start(1, "");
     let Some(terminal) = Terminal::open("exits", (100, 30)) else { return };
-    let folder = cluster.path("");
-    let before = terminal.settings(&folder);
+    let directory = cluster.path("");
+    let before = terminal.settings(&directory);
     for exit in ["q", "TERM", "HUP", "INT", "ctrl-c", "ctrl-z", "panic", "panic in a task", "resize"] {
         let panics = if exit == "panic" { "here" } else { "beside" };
         terminal.run(&format!("export RAFTDECK_TEST_PANIC={panics}; {}", console(&cluster, "")));
@@ -57,7 +57,7 @@ async fn the_terminal_is_restored_however_the_console_ends() {
             "ctrl-z" => {
                 terminal.keys(&["C-z"]);
                 terminal.until("the shell", |screen| screen.contains("Stopped") && !screen.contains("LIVE"));
-                assert_eq!(terminal.settings(&folder), before, "while the console is suspended");
+                assert_eq!(terminal.settings(&directory), before, "while the console is suspended");
                 terminal.run("clear; fg");
                 terminal.until("the console again", |screen| screen.contains("LIVE"));
                 terminal.keys(&["q"]);
@@ -65,7 +65,7 @@ async fn the_terminal_is_restored_however_the_console_ends() {
             key => terminal.keys(&[key]),
         }
         terminal.until("the shell", |screen| screen.contains("ready>") && !screen.contains("LIVE"));
-        assert_eq!(terminal.settings(&folder), before, "after {exit}");
+        assert_eq!(terminal.settings(&directory), before, "after {exit}");
         let modes = terminal.tmux(&["display-message", "-p", "#{alternate_on} #{cursor_flag} #{mouse_any_flag}"]);
         assert_eq!(
             String::from_utf8_lossy(&modes.stdout).trim(),
@@ -118,7 +118,7 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
 
     // The recorder has its own connections and may find the new node later.
     let first_status = "\"node\":[3,{\"snapshot\"";
-    wait_for("n4 in the recording", WITHIN, async || {
+    wait_for("n4 in the recording", TIMEOUT, async || {
         wanted(fs::read_to_string(&file)?, |text| text.contains(first_status))
     })
     .await;
@@ -141,12 +141,12 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
 #[test]
 fn a_simulation_runs_step_by_step_and_to_its_end() {
     let Some(terminal) = Terminal::open("sim", (120, 40)) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let before = terminal.settings(folder.path());
-    let program = env!("CARGO_BIN_EXE_raftdeck");
+    let directory = tempfile::tempdir().unwrap();
+    let before = terminal.settings(directory.path());
+    let binary = env!("CARGO_BIN_EXE_raftdeck");
     let scenario = "../node/sim/scenarios/leader_cut_off_acknowledges_nothing.scn";
     let scenario = format!("{}/{scenario}", env!("CARGO_MANIFEST_DIR"));
-    terminal.run(&format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {program} sim {scenario} --seed 7"));
+    terminal.run(&format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {binary} sim {scenario} --seed 7"));
     terminal.until("the start of the simulation", |screen| {
         screen.contains("SIM seed 7 0.000s") && screen.contains("NO LEADER")
     });
@@ -164,8 +164,8 @@ fn a_simulation_runs_step_by_step_and_to_its_end() {
     terminal.until("a refusal", |screen| screen.contains("kill: a simulation takes its faults from its scenario"));
     terminal.keys(&["q"]);
     terminal.until("the shell", |screen| screen.contains("ready>") && !screen.contains("SIM seed"));
-    assert_eq!(terminal.settings(folder.path()), before);
-    terminal.run(&format!("clear; {program} sim {scenario} --seed 7 | grep expect"));
+    assert_eq!(terminal.settings(directory.path()), before);
+    terminal.run(&format!("clear; {binary} sim {scenario} --seed 7 | grep expect"));
     terminal.until("the transcript", |screen| screen.contains("expect equal") && !screen.contains("SIM seed"));
 }
 

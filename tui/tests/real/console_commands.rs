@@ -9,7 +9,7 @@ use raftdeck_test_support::{
     wait::{block_for, wanted},
 };
 
-use super::terminal::{Terminal, WITHIN, console};
+use super::terminal::{TIMEOUT, Terminal, console};
 
 fn open(cluster: &Cluster, name: &str) -> Option<Terminal> {
     let terminal = Terminal::open(name, (160, 40))?;
@@ -66,7 +66,7 @@ fn only_counted_keys_are_deleted() {
 }
 
 #[test]
-fn what_changes_while_its_question_is_open_is_left_alone() {
+fn what_changes_while_its_confirmation_is_open_is_left_alone() {
     let cluster = Cluster::with_options("--tls --nodes 1");
     let Some(terminal) = open(&cluster, "changed") else { return };
 
@@ -129,7 +129,7 @@ fn commands_share_the_process_but_not_the_terminal() {
 
     let recording = cluster.path("recording");
     terminal.run(&format!(":record {}", recording.display()));
-    block_for("the recording", WITHIN, || wanted(recording.exists(), |exists| *exists));
+    block_for("the recording", TIMEOUT, || wanted(recording.exists(), |exists| *exists));
     terminal.keys(&["c"]);
     shows(&terminal, "stopped");
     cluster.run(&format!("replay {0} --svg {0}.svg", recording.display()));

@@ -21,7 +21,7 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-use super::terminal::{Terminal, WITHIN, console};
+use super::terminal::{TIMEOUT, Terminal, console};
 
 /// A command that ends with the test.
 struct Running(Child);
@@ -44,10 +44,10 @@ async fn keep_busy(client: Client, queue: &str) {
     const PAUSE: Duration = Duration::from_millis(250);
     loop {
         let job = NewJob { handler: "echo".into(), queue: queue.into(), ..NewJob::default() };
-        let submitted = client.submit(job, WITHIN).await;
+        let submitted = client.submit(job, TIMEOUT).await;
         tokio::time::sleep(PAUSE).await;
         while let Ok(job) = &submitted
-            && let Ok(reply) = client.get(JobId(job.id), job.index, WITHIN).await
+            && let Ok(reply) = client.get(JobId(job.id), job.index, TIMEOUT).await
             && reply.job.is_some_and(|job| job.finished_at_ms.is_none())
         {
             tokio::time::sleep(PAUSE).await;
@@ -61,7 +61,7 @@ fn json(cluster: &Cluster, line: &str) -> Value {
 
 /// Polls until all nodes answer and all groups can commit. A busy node can miss the probe of a single `status`.
 fn full_status(cluster: &Cluster) -> Value {
-    block_for("the status of all nodes", WITHIN, || {
+    block_for("the status of all nodes", TIMEOUT, || {
         let status = wanted(cluster.call(&["status", "--json"]), |output| output.code == 0)?.json();
         wanted(status, |status| status["nodes"].as_array().unwrap().iter().all(|node| node["up"] == true))
     })
@@ -134,7 +134,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     let mut lock = |name: String| {
         holders.push(spawn(&cluster, &format!("lock {name} -- cat")));
         let key = || json(&cluster, &format!("keys get --prefix {name}/"))["keys"].get(0).cloned();
-        block_for("the lock", WITHIN, || key().ok_or("none".into()))
+        block_for("the lock", TIMEOUT, || key().ok_or("none".into()))
     };
     assert_follows(&terminal, "locks", "", |number| format!("l{number} {}", lock(format!("l{number}"))["revision"]));
     assert_follows(&terminal, "leases", "", |number| lock(format!("m{number}"))["lease"].as_str().unwrap().into());
@@ -173,7 +173,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
         let before = full_status(&cluster);
         cluster.run(if before["leader"] == "n1" { "transfer n2" } else { "transfer n1" });
         // Another election may follow, so each look at the screen needs a new status.
-        block_for("the new leader in the list of groups", WITHIN, || {
+        block_for("the new leader in the list of groups", TIMEOUT, || {
             let now = wanted(full_status(&cluster), |now| now["term"].as_u64() > before["term"].as_u64())?;
             let leader = now["leader"].as_str().ok_or("no leader")?;
             let term = &now["term"];
@@ -217,8 +217,8 @@ fn a_context_brings_its_cluster_and_its_protection() {
     assert_eq!(json(&prod, "jobs")["jobs"], serde_json::json!([]));
 
     let Some(terminal) = Terminal::open("contexts", (120, 40)) else { return };
-    let program = env!("CARGO_BIN_EXE_raftdeck");
-    terminal.run(&format!("clear; LC_ALL=C.UTF-8 {program} --config {config} --context prod"));
+    let binary = env!("CARGO_BIN_EXE_raftdeck");
+    terminal.run(&format!("clear; LC_ALL=C.UTF-8 {binary} --config {config} --context prod"));
     terminal.until("prod", |screen| screen.contains("prod") && screen.contains("read-only"));
     terminal.run(":context staging");
     terminal.until("staging", |screen| {

@@ -13,7 +13,7 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 const TLS: &str = "[tls]\ncertificates = 'certs'\n";
 
@@ -33,7 +33,7 @@ fn with_other(own_head: &str, head: Option<&str>) -> Cluster {
         fs::create_dir(cluster.path("other")).unwrap();
         fs::write(&file, format!("{head}{nodes}")).unwrap();
         assert_eq!(Cluster::call_elsewhere(&["--cluster", file.to_str().unwrap(), "cert", "all"]).code, 0);
-        let mut command = std::process::Command::new(raftdeck_test_support::cluster::node_program());
+        let mut command = std::process::Command::new(raftdeck_test_support::cluster::node_binary());
         cluster.spawn_as(1, command.args(["--node", "n2", "--cluster"]).arg(file).arg("--data").arg(cluster.data(1)));
     }
     cluster
@@ -49,7 +49,7 @@ async fn seen_by_n1(cluster: &Cluster, cause: &str) -> Vec<Value> {
         };
         wanted(status["problems"].as_array().cloned().unwrap_or_default(), |all| all.iter().any(is_it))
     };
-    let problems = wait_for(cause, WITHIN, problems).await;
+    let problems = wait_for(cause, TIMEOUT, problems).await;
     assert!(cluster.log_of(0).contains("WARN n2 is unreachable for"), "{}", cluster.log_of(0));
     problems
 }
@@ -80,7 +80,7 @@ async fn a_node_of_another_cluster() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_authority() {
+async fn a_certificate_of_another_ca() {
     let problems = seen_by_n1(&with_other(TLS, Some(&format!("cluster_id = 'test'\n{TLS}"))), "certificate").await;
     assert!(problems[0]["detail"].as_str().unwrap().contains("no authority that this end trusts"), "{problems:?}");
 }
@@ -103,7 +103,7 @@ async fn a_follower_that_stores_nothing_makes_no_quorum() {
     cluster.leader_until("the stalled follower", |leader| leader.stalled_nodes == [deaf]).await;
     assert!(cluster.run(&format!("kill n{other} --dry-run")).contains("NO QUORUM"));
     cluster.run(&format!("kill n{other} --hard"));
-    wait_for("the exit code", WITHIN, async || wanted(cluster.call(&["status"]), |status| status.code == 1)).await;
+    wait_for("the exit code", TIMEOUT, async || wanted(cluster.call(&["status"]), |status| status.code == 1)).await;
 }
 
 #[tokio::test]
@@ -118,11 +118,11 @@ async fn a_problem_and_the_maximum_wait_outlast_a_restart_and_the_remedy_ends_th
             all.retain(|problem| problem["cause"] == "queue_full");
             wanted(all, |all| all.len() == 1 && all[0]["until_ms"].is_u64() == has_ended)
         };
-        wait_for("the problem", WITHIN, find).await.remove(0)
+        wait_for("the problem", TIMEOUT, find).await.remove(0)
     };
     let before = problem(&["problems", "--json"], false).await;
     for node in ["n1", "n2", "n3"] {
-        wait_for("its copy", WITHIN, async || {
+        wait_for("its copy", TIMEOUT, async || {
             wanted(fs::read_to_string(cluster.path(node).join("node.log"))?, |log| log.contains("submits are refused"))
         })
         .await;
@@ -149,7 +149,7 @@ async fn a_leader_that_only_this_client_cannot_reach_is_reported_as_such() {
         let has_failed = output.code == 1 && output.err.contains("leads, but does not answer at 127.0.0.1:2");
         wanted(status, |status| has_failed && status["leader"] == leader.name && status["can_commit"] == true)
     };
-    wait_for("the leader that its followers name", WITHIN, seen_without_leader).await;
+    wait_for("the leader that its followers name", TIMEOUT, seen_without_leader).await;
 }
 
 #[tokio::test]
@@ -168,7 +168,7 @@ async fn a_file_that_differs_does_not_take_effect_through_a_recovery() {
         let recover = async || {
             wanted(cluster.call(&[&["recover", "--accept-data-loss"], source].concat()).code, |code| *code == 0)
         };
-        wait_for("the recovery", WITHIN, recover).await;
+        wait_for("the recovery", TIMEOUT, recover).await;
         cluster.run("restart n1");
         cluster.run("submit echo b --wait");
         let settings = cluster.run("config show");
@@ -184,11 +184,11 @@ async fn a_file_that_differs_does_not_take_effect_through_a_change_of_members() 
     fs::write(&path, fs::read_to_string(&path).unwrap().replace("keep_finished = 777", "keep_finished = 5")).unwrap();
     cluster.run("reload n1");
     let reported = async || {
-        let config = cluster.client(None).config(WITHIN).await?;
+        let config = cluster.client(None).config(TIMEOUT).await?;
         let mut files = config.members.into_iter().filter_map(|member| member.file);
         wanted(files.any(|file| file.settings.contains("keep_finished = 5\n")), |differs| *differs)
     };
-    wait_for("the leader to know the new file", WITHIN, reported).await;
+    wait_for("the leader to know the new file", TIMEOUT, reported).await;
     for change in [&["remove", "n2"][..], &["remove", "n2", "--force"], &["add", "n3"]] {
         let refused = cluster.call(change);
         assert!(refused.code == 1 && refused.err.contains("keep_finished from 777 to 5"), "{refused:?}");
@@ -203,7 +203,7 @@ async fn changes_pass_by_a_first_node_that_accepts_connections_but_does_not_answ
     let nodes = [silent.local_addr().unwrap().to_string(), cluster.file.nodes[0].api.to_string()];
     let keys = Keys::new(&Credentials::None, nodes.clone()).unwrap();
     keys.put("colour", "blue").await.unwrap();
-    let removal = Client::new(nodes).unwrap().remove_member(1, WITHIN).await;
+    let removal = Client::new(nodes).unwrap().remove_member(1, TIMEOUT).await;
     assert!(matches!(removal, Err(ClientError::Refused { .. })), "{removal:?}");
 }
 
@@ -219,13 +219,13 @@ fn the_file_of_another_cluster_with_the_same_addresses_changes_nothing() {
         // A node that is too slow for the probe is not recognized.
         let refused =
             || wanted(Cluster::call_elsewhere(&words), |output| output.code == 1 && output.err.contains("is taken by"));
-        block_for(change, WITHIN, refused);
+        block_for(change, TIMEOUT, refused);
     }
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn commands_on_the_copy_of_a_folder_leave_the_nodes_of_the_original_alone() {
+fn commands_on_the_copy_of_a_directory_leave_the_nodes_of_the_original_alone() {
     let cluster = Cluster::start(1, "");
     let copy = cluster.path("copy");
     fs::create_dir_all(copy.join("n1")).unwrap();
@@ -242,7 +242,7 @@ async fn a_queue_counts_as_paused_only_if_all_its_partitions_are() {
     let cluster = Cluster::with_options("--nodes 1 --groups 3");
     let group = GroupSet::of_queue("mail@2", 3).iter().next().unwrap();
     let pause = PauseQueueRequest { queue: "mail@2".into(), paused: true, ..Default::default() };
-    cluster.client(None).in_group(group).call(pause, WITHIN).await.unwrap();
+    cluster.client(None).in_group(group).call(pause, TIMEOUT).await.unwrap();
     let queues = cluster.run("queues");
     assert!(queues.contains("partly"), "{queues}");
     cluster.run("pause mail@2");

@@ -13,17 +13,17 @@ use raftdeck_test_support::{
 };
 use tonic::Code;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
+async fn submits_are_refused_while_a_majority_is_low_on_disk_space() {
     let cluster = Cluster::start(3, "[handlers.later]\nexternal = true\n");
     let client = cluster.client(None);
-    let submit = async |within| {
+    let submit = async |timeout| {
         let job = NewJob { handler: "later".into(), ..Default::default() };
-        client.submit(job, within).await
+        client.submit(job, timeout).await
     };
-    submit(WITHIN).await.unwrap();
+    submit(TIMEOUT).await.unwrap();
     let claim = ClaimRequest {
         worker: "w".into(),
         handlers: vec!["later".into()],
@@ -35,15 +35,15 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
 
     let low = |node| assert_eq!(cluster.call(&["disk", node, "--low"]).code, 0);
     low("n1");
-    wait_for("n1 to report it", WITHIN, async || {
+    wait_for("n1 to report it", TIMEOUT, async || {
         wanted(cluster.call(&["status"]), |status| {
             status.out.contains("\n  as a result, n1: low on disk space: 0 MB free, the limit is ")
         })
     })
     .await;
-    submit(WITHIN).await.expect("two of three nodes have space");
+    submit(TIMEOUT).await.expect("two of three nodes have space");
     low("n2");
-    let refusal = wait_for("a refusal", WITHIN, async || {
+    let refusal = wait_for("a refusal", TIMEOUT, async || {
         let outcome = submit(Duration::from_millis(300)).await;
         wanted(outcome, |outcome| matches!(outcome, Err(ClientError::Refused { .. }))).map(Result::unwrap_err)
     })
@@ -52,7 +52,7 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
     assert!(message.starts_with("no disk space for more jobs: n1 (0 MB free, the limit is "), "{message}");
     assert!(message.contains("), n2 (0 MB free, ") && !message.contains("n3"), "{message}");
 
-    let settled = client.ack(JobId(taken.id), LeaseToken(taken.token), "done".into(), WITHIN).await.unwrap();
+    let settled = client.ack(JobId(taken.id), LeaseToken(taken.token), "done".into(), TIMEOUT).await.unwrap();
     assert_eq!(settled.state(), JobState::Completed);
     assert_eq!(cluster.call(&["purge", "--queue", "default"]).code, 0);
     assert_eq!(cluster.call(&["pause", "default"]).code, 0);
@@ -63,5 +63,5 @@ async fn submits_are_refused_while_most_nodes_are_low_on_disk_space() {
     assert_eq!(saved.code, 0, "a backup needs no space on the nodes: {saved:?}");
 
     assert_eq!(cluster.call(&["heal"]).code, 0);
-    submit(WITHIN).await.expect("there is room again");
+    submit(TIMEOUT).await.expect("there is room again");
 }

@@ -33,7 +33,7 @@ use raftdeck_test_support::{
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
-    WITHIN,
+    TIMEOUT,
     groups::{replicas, settled},
 };
 
@@ -51,7 +51,7 @@ const STEPS: [(&str, &[u64]); 5] = [
 /// A step ends when the cluster has been balanced for so long.
 const CALM: Duration = Duration::from_secs(3);
 
-const STEP_WITHIN: Duration = Duration::from_secs(180);
+const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What the clients and the worker have seen.
 #[derive(Default)]
@@ -76,8 +76,8 @@ async fn nodes_come_and_go_under_load() {
     let (client, record) = (Arc::new(cluster.client(None)), Shared::default());
     let worker = tokio::spawn(worker(cluster.client(None), Arc::clone(&record)).run(std::future::pending::<()>()));
     let is_registered =
-        async || wanted(client.workers(WITHIN).await?.workers, |all| all.iter().any(|w| w.name == "elastic"));
-    wait_for("the worker", WITHIN, is_registered).await;
+        async || wanted(client.workers(TIMEOUT).await?.workers, |all| all.iter().any(|w| w.name == "elastic"));
+    wait_for("the worker", TIMEOUT, is_registered).await;
     let mut clients = JoinSet::new();
     for (group, queue) in queues(&client).await {
         clients.spawn(load(Arc::clone(&client), group, queue, Arc::clone(&record)));
@@ -106,7 +106,7 @@ async fn queues(client: &Client) -> BTreeMap<usize, String> {
     let mut queues = BTreeMap::from([(1, String::new())]);
     for queue in (0..1000).map(|n| format!("q{n}")) {
         let job = NewJob { handler: "echo".into(), queue: queue.clone(), ..NewJob::default() };
-        queues.insert(group_of_job(client.submit(job, WITHIN).await.unwrap().id).0 as usize, queue);
+        queues.insert(group_of_job(client.submit(job, TIMEOUT).await.unwrap().id).0 as usize, queue);
         if queues.len() == GROUPS {
             return queues;
         }
@@ -134,8 +134,8 @@ async fn load(client: Arc<Client>, group: usize, queue: String, record: Shared) 
         sleep(Duration::from_millis(pause)).await;
         let start = Instant::now();
         let outcome = match n % 6 {
-            _ if group == 1 => client.members(WITHIN).await.map(|_| Vec::new()),
-            5 => client.get(JobId(last), 0, WITHIN).await.map(|_| Vec::new()),
+            _ if group == 1 => client.members(TIMEOUT).await.map(|_| Vec::new()),
+            5 => client.get(JobId(last), 0, TIMEOUT).await.map(|_| Vec::new()),
             _ => submit(&client, &queue, n).await,
         };
         let record = &mut *record.lock().unwrap();
@@ -169,7 +169,7 @@ async fn submit(client: &Client, queue: &str, n: usize) -> Result<Vec<(u64, Stri
         retry_delay_ms: Some(100),
         ..NewJob::default()
     };
-    let jobs = client.submit_bulk(payloads.iter().map(job).collect(), WITHIN).await?;
+    let jobs = client.submit_bulk(payloads.iter().map(job).collect(), TIMEOUT).await?;
     Ok(jobs.iter().map(|job| job.id).zip(payloads).collect())
 }
 
@@ -185,9 +185,9 @@ async fn step(cluster: &Cluster, line: &str, nodes: &[u64], before: &[Group]) ->
     };
     let (start, mut took, mut groups, mut moves) = (Instant::now(), Duration::ZERO, before.to_vec(), 0);
     while start.elapsed() < took + CALM {
-        assert!(took < STEP_WITHIN, "{line}: no balance:\n{}", cluster.run("groups"));
+        assert!(took < STEP_TIMEOUT, "{line}: no balance:\n{}", cluster.run("groups"));
         sleep(Duration::from_millis(200)).await;
-        for (old, new) in groups.iter_mut().zip(View::gather_within(&target, WITHIN).await.groups()) {
+        for (old, new) in groups.iter_mut().zip(View::gather_with_timeout(&target, TIMEOUT).await.groups()) {
             moves += new.replicas.difference(&old.replicas).count();
             *old = new;
         }
@@ -224,8 +224,8 @@ fn plot(record: &Record) {
 
 /// Checks that a job exists and completes once, with its own result.
 async fn check(client: &Client, id: u64, payload: &str) {
-    let job = wait_for(&format!("job {id} to complete"), STEP_WITHIN, async || {
-        let reply = client.get(JobId(id), 0, WITHIN).await.unwrap_or_else(|error| panic!("job {id}: {error}"));
+    let job = wait_for(&format!("job {id} to complete"), STEP_TIMEOUT, async || {
+        let reply = client.get(JobId(id), 0, TIMEOUT).await.unwrap_or_else(|error| panic!("job {id}: {error}"));
         wanted(reply.job.ok_or("no job")?, |job| job.state() == JobState::Completed)
     })
     .await;

@@ -31,7 +31,7 @@ use tokio::{
 };
 use tonic::{Code, Streaming};
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn address(cluster: &Cluster, node: usize) -> String {
     cluster.file.nodes[node].etcd.as_ref().unwrap().to_string()
@@ -112,7 +112,7 @@ async fn watches_lose_nothing_when_the_leader_dies() {
     for responses in &mut watches {
         let mut seen: Vec<KeyValue> = Vec::new();
         while seen.len() < CHANGES {
-            let response = timeout(WITHIN, responses.message()).await.unwrap().unwrap().unwrap();
+            let response = timeout(TIMEOUT, responses.message()).await.unwrap().unwrap().unwrap();
             for event in response.events {
                 assert_eq!(event.prev_kv.as_ref(), seen.last());
                 seen.extend(event.kv);
@@ -143,9 +143,9 @@ async fn a_key_ends_with_its_lease_and_a_lock_with_its_client() {
     let held = locks[0].lock(first).await.unwrap().into_inner().key;
     let mut second = locks[1].clone();
     let waiting = tokio::spawn(async move { second.lock(LockRequest { name: "l".into(), lease: 0 }).await });
-    let event = timeout(WITHIN, gone.message()).await.unwrap().unwrap().unwrap().events.remove(0);
+    let event = timeout(TIMEOUT, gone.message()).await.unwrap().unwrap().unwrap().events.remove(0);
     assert_eq!((event.r#type, event.kv.unwrap().key), (1, "session".into()));
-    let next = timeout(WITHIN, waiting).await.unwrap().unwrap().unwrap().into_inner().key;
+    let next = timeout(TIMEOUT, waiting).await.unwrap().unwrap().unwrap().into_inner().key;
     assert_ne!(next, held, "the lock of an ended lease is free");
     locks[1].unlock(UnlockRequest { key: next }).await.unwrap();
     let left = keys.range(RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() }).await;
@@ -175,7 +175,7 @@ pub(super) async fn http(cluster: &Cluster, node: usize, request: &str, body: &s
     let text = format!("{request} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
     stream.write_all(text.as_bytes()).await.unwrap();
     let mut reply = String::new();
-    timeout(WITHIN, stream.read_to_string(&mut reply)).await.unwrap().unwrap();
+    timeout(TIMEOUT, stream.read_to_string(&mut reply)).await.unwrap().unwrap();
     let (head, body) = reply.split_once("\r\n\r\n").unwrap();
     (head.lines().next().unwrap().to_owned(), body.to_owned())
 }
@@ -314,7 +314,7 @@ async fn etcdctl_works() {
     assert_eq!(etcdctl(&cluster, &["endpoint", "health"]).code, 0);
     let leader = cluster.wait_for_leader().await;
     kill_9([leader.pid]);
-    wait_for("another leader", WITHIN, async || {
+    wait_for("another leader", TIMEOUT, async || {
         wanted(etcdctl(&cluster, &["put", "again", "x"]), |output| output.code == 0)
     })
     .await;
@@ -331,7 +331,7 @@ async fn an_observer_of_an_election_gets_every_value() {
     let observed = ElectionClient::new(connect(&cluster, 0)).observe(LeaderRequest { name: "boss".into() }).await;
     let mut leaders = observed.unwrap().into_inner();
     let mut next_version =
-        async || timeout(WITHIN, leaders.message()).await.unwrap().unwrap().unwrap().kv.unwrap().version;
+        async || timeout(TIMEOUT, leaders.message()).await.unwrap().unwrap().unwrap().kv.unwrap().version;
     assert_eq!(next_version().await, 1);
     // Concurrent puts share a log entry, so no read can come between them.
     let proclaim = async |_| kv.clone().put(put("boss/1", "")).await.unwrap();

@@ -23,7 +23,7 @@ use tonic::Code;
 
 use super::etcd::{address, connect, http, put, read, watch};
 
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn everything() -> RangeRequest {
     RangeRequest { range_end: "\0".into(), ..read("\0") }
@@ -86,7 +86,7 @@ async fn a_connection_takes_bursts_and_many_streams() {
     let cluster = Cluster::with_etcd(3);
     let follower = usize::from(cluster.wait_for_leader().await.node == 1);
     // The usual channel gives a ping two seconds, but its answer waits behind the burst.
-    let (channel, _) = Credentials::None.connect(&address(&cluster, follower), Dial::within(WITHIN)).await.unwrap();
+    let (channel, _) = Credentials::None.connect(&address(&cluster, follower), Dial::within(TIMEOUT)).await.unwrap();
     let mut leases = LeaseClient::new(channel.clone());
     leases.lease_grant(LeaseGrantRequest { id: 7, ttl: 60 }).await.unwrap();
     let renewals = leases.lease_keep_alive(stream::repeat(LeaseKeepAliveRequest { id: 7 }).take(BURST)).await.unwrap();
@@ -97,26 +97,26 @@ async fn a_connection_takes_bursts_and_many_streams() {
     assert_eq!(ids, Vec::from_iter(0..BURST as i64));
 
     let streams = join_all((0..1_100).map(|_| watch(channel.clone(), of_key("k".into()))));
-    let mut streams = timeout(WITHIN, streams).await.expect("a stream waits for another one");
+    let mut streams = timeout(TIMEOUT, streams).await.expect("a stream waits for another one");
     KvClient::new(channel).put(put("k", "v")).await.unwrap();
     assert_eq!(streams.pop().unwrap().message().await.unwrap().unwrap().events.len(), 1);
 }
 
 /// Speaks just enough of HTTP/2 to open a connection, and answers nothing. Returns whether the node has closed it in that time.
-async fn closes_silent_connection(cluster: &Cluster, within: Duration) -> bool {
+async fn closes_silent_connection(cluster: &Cluster, time_limit: Duration) -> bool {
     let mut stream = TcpStream::connect(address(cluster, 0)).await.unwrap();
     let settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\0\x04\x01\0\0\0\0";
     // `GET /livez`, as the first stream.
     let request = b"\0\0\x0a\x01\x05\0\0\0\x01\x82\x86\x04\x06/livez";
     stream.write_all(&[&settings[..], request].concat()).await.unwrap();
-    timeout(within, stream.read_to_end(&mut Vec::new())).await.is_ok()
+    timeout(time_limit, stream.read_to_end(&mut Vec::new())).await.is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_may_pause_for_as_long_as_the_settings_say() {
     let (usual, strict) = (Cluster::with_etcd(1), with_settings("ping_every_s = 1\nping_within_s = 1"));
     let pause = Duration::from_secs(12);
-    let closed = tokio::join!(closes_silent_connection(&usual, pause), closes_silent_connection(&strict, WITHIN));
+    let closed = tokio::join!(closes_silent_connection(&usual, pause), closes_silent_connection(&strict, TIMEOUT));
     assert_eq!(closed, (false, true));
 }
 
@@ -155,12 +155,13 @@ async fn paths_are_those_of_etcd_also_without_a_quorum() {
     assert!(metrics.contains(r#"grpc_server_handled_total{grpc_code="OK",grpc_method="Range""#), "{metrics}");
 
     kill_9(cluster.all_statuses().await[1..].iter().map(|status| status.pid));
-    wait_for("the end of health", WITHIN, async || wanted(status("GET /health", "").await, |code| code == "503")).await;
+    wait_for("the end of health", TIMEOUT, async || wanted(status("GET /health", "").await, |code| code == "503"))
+        .await;
     assert_eq!(status("GET /health?serializable=true&exclude=NOSPACE", "").await, "200");
     let serializable = transaction([Request::RequestRange(RangeRequest { serializable: true, ..read("k") })]);
     assert!(keys.txn(serializable).await.unwrap().into_inner().succeeded);
     let watches = WatchClient::new(connect(&cluster, 0)).watch(stream::iter(creations(30))).await.unwrap();
-    assert_eq!(timeout(WITHIN, watches.into_inner().take(30).count()).await, Ok(30));
+    assert_eq!(timeout(TIMEOUT, watches.into_inner().take(30).count()).await, Ok(30));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -191,7 +192,7 @@ async fn limits_and_the_age_of_the_history_are_settings() {
 
     let start = Instant::now();
     keys.put(put("k0", "new")).await.unwrap();
-    wait_for("a compaction", WITHIN, async || {
+    wait_for("a compaction", TIMEOUT, async || {
         let old = keys.range(RangeRequest { revision: 2, ..read("k0") }).await;
         wanted(old.err().map(|status| status.code()), |code| *code == Some(Code::OutOfRange))
     })

@@ -13,7 +13,7 @@ use raftdeck_shared::{
 use raftdeck_test_support::report::lacks;
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster},
-    wait::{WITHIN, wait_for, wanted},
+    wait::{TIMEOUT, wait_for, wanted},
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -49,8 +49,8 @@ fn a_snapshot_of_etcd_and_one_of_ours_keep_revisions_leases_and_users() {
     if lacks(&["etcdctl"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let (theirs, ours) = (folder.path().join("etcd.db"), folder.path().join("raftdeck.db"));
+    let directory = tempfile::tempdir().unwrap();
+    let (theirs, ours) = (directory.path().join("etcd.db"), directory.path().join("raftdeck.db"));
     fs::write(&theirs, sample()).unwrap();
     let (first, said) = restored(&theirs, "--groups 3");
     assert_eq!(said["etcd"], json!({ "keys": 309, "revision": 22, "leases": 1, "users": 3 }));
@@ -85,16 +85,16 @@ async fn a_watch_learns_of_the_last_deletion_before_a_snapshot() {
     let mut watches = WatchClient::new(channel(&address(&second, 0)).unwrap());
     let mut replies = watches.watch(stream::iter([request]).chain(stream::pending())).await.unwrap().into_inner();
     assert!(replies.message().await.unwrap().unwrap().created);
-    let events = timeout(WITHIN, replies.message()).await.unwrap().unwrap().unwrap().events;
+    let events = timeout(TIMEOUT, replies.message()).await.unwrap().unwrap().unwrap().events;
     assert_eq!(Vec::from_iter(events.iter().map(Event::r#type)), [EventType::Delete]);
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_and_nothing_is_written() {
-    let (cluster, folder, mut file) = (Cluster::empty(), tempfile::tempdir().unwrap(), sample());
+fn a_corrupt_snapshot_is_refused_and_nothing_is_written() {
+    let (cluster, directory, mut file) = (Cluster::empty(), tempfile::tempdir().unwrap(), sample());
     file[20_000] ^= 1;
-    fs::write(folder.path().join("etcd.db"), file).unwrap();
-    let refusal = cluster.call(&["restore", folder.path().join("etcd.db").to_str().unwrap()]);
+    fs::write(directory.path().join("etcd.db"), file).unwrap();
+    let refusal = cluster.call(&["restore", directory.path().join("etcd.db").to_str().unwrap()]);
     assert!(refusal.code == 1 && refusal.err.contains("does not match its checksum"), "{refusal:?}");
     assert_eq!(fs::read_dir(cluster.path("")).map_or(0, Iterator::count), 0);
 }
@@ -108,10 +108,10 @@ async fn tls_takes_a_password_alone_and_a_certificate_with_only_a_name() {
     let (base, etcd) = (cluster.ports.base(), cluster.ports.etcd());
     cluster.run(&format!("up --bg --tls --nodes 1 --base-port {base} --etcd-port {etcd}"));
     cluster.reload();
-    let (folder, url) = (cluster.path("certs"), format!("https://{}", address(&cluster, 0)));
+    let (directory, url) = (cluster.path("certs"), format!("https://{}", address(&cluster, 0)));
     let run = |line: &str| {
         let mut words = line.split(' ');
-        CallOutput::of(&Command::new(words.next().unwrap()).args(words).current_dir(&folder).output().unwrap())
+        CallOutput::of(&Command::new(words.next().unwrap()).args(words).current_dir(&directory).output().unwrap())
     };
     let new_key = "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
     for line in [
@@ -151,12 +151,12 @@ async fn tls_takes_a_password_alone_and_a_certificate_with_only_a_name() {
         "k",
         "--rev=1",
     ]);
-    watcher.current_dir(&folder).stdout(fs::File::create(&seen).unwrap()).kill_on_drop(true);
+    watcher.current_dir(&directory).stdout(fs::File::create(&seen).unwrap()).kill_on_drop(true);
     let mut watcher = watcher.spawn().unwrap();
-    wait_for("the watch runs", WITHIN, async || wanted(fs::read_to_string(&seen)?, |seen| seen.contains('w'))).await;
+    wait_for("the watch runs", TIMEOUT, async || wanted(fs::read_to_string(&seen)?, |seen| seen.contains('w'))).await;
     for line in ["auth disable", "put k secret"] {
         assert_eq!(certified(line).code, 0, "{line}");
     }
-    timeout(WITHIN, watcher.wait()).await.expect("a password alone lets nobody in now").unwrap();
+    timeout(TIMEOUT, watcher.wait()).await.expect("a password alone lets nobody in now").unwrap();
     assert!(!fs::read_to_string(&seen).unwrap().contains("secret"));
 }

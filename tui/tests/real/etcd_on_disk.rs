@@ -13,7 +13,7 @@ use raftdeck_test_support::{cluster::Cluster, wait::wait_for};
 use super::etcd::{connect, put, read, watch};
 
 const KEYS_MAX: usize = 400;
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The numbers of the protocol for a value, as the target of a comparison and of a sort.
 const COMPARED_VALUE: i32 = 3;
@@ -59,7 +59,7 @@ async fn values_live_on_disk(nodes: usize) {
     let client = |node| KvClient::new(connect(&cluster, node)).max_decoding_message_size(usize::MAX);
     let keys = client(0);
     for number in 0..100 * (nodes + 1) {
-        wait_for("room for a key", WITHIN, async || Ok(keys.clone().put(put(&key(number), &value(number))).await?))
+        wait_for("room for a key", TIMEOUT, async || Ok(keys.clone().put(put(&key(number), &value(number))).await?))
             .await;
     }
     cluster.run("down");

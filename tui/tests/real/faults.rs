@@ -16,7 +16,7 @@ use raftdeck_test_support::{
 use serde_json::Value;
 
 use super::{
-    WITHIN,
+    TIMEOUT,
     members::{Load, check},
 };
 
@@ -89,11 +89,11 @@ async fn a_leader_that_receives_no_messages_steps_down() {
 async fn delayed_links_slow_each_commit_and_lose_no_job() {
     let cluster = Cluster::start(3, LATER);
     let client = cluster.client(None);
-    let mut ids = vec![client.submit(later(), WITHIN).await.unwrap().id];
+    let mut ids = vec![client.submit(later(), TIMEOUT).await.unwrap().id];
     on_all_links(&cluster, &["--delay", "50ms", "--jitter", "5ms"]);
     for _ in 0..5 {
         let start = Instant::now();
-        ids.push(client.submit(later(), WITHIN).await.unwrap().id);
+        ids.push(client.submit(later(), TIMEOUT).await.unwrap().id);
         // A commit needs a message to a follower and its answer.
         assert!(start.elapsed() >= Duration::from_millis(100), "committed after {:?}", start.elapsed());
     }
@@ -103,7 +103,7 @@ async fn delayed_links_slow_each_commit_and_lose_no_job() {
     assert_ok(&cluster.call(&["heal"]));
     cluster.wait_until_equal().await;
     for id in ids {
-        assert_eq!(client.get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap().state(), JobState::Available);
+        assert_eq!(client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap().state(), JobState::Available);
     }
 }
 
@@ -126,7 +126,7 @@ async fn followers_commit_without_the_slow_disk_of_the_leader() {
     let leader = cluster.wait_for_leader().await;
     assert_ok(&cluster.call(&["disk", &leader.name, "--stall", "100ms"]));
     load.some_more(50).await;
-    wait_for("the end of a stall", WITHIN, async || {
+    wait_for("the end of a stall", TIMEOUT, async || {
         wanted(measured(&cluster, "disk stall", "longest_stall_ms"), |ms| *ms >= 100)
     })
     .await;
@@ -158,7 +158,7 @@ async fn a_failed_disk_ends_its_node_and_loses_no_job() {
         let leader = cluster.wait_for_leader().await;
         assert_ok(&cluster.call(&["disk", &leader.name, verb]));
         another_leader(&cluster, &leader).await;
-        wait_for("the node to end", WITHIN, async || {
+        wait_for("the node to end", TIMEOUT, async || {
             wanted(raftdeck_shared::system::started(leader.pid), Option::is_none)
         })
         .await;
@@ -201,16 +201,16 @@ async fn a_leader_whose_clock_is_wrong_hands_over_and_delays_keep_their_length()
     let cluster = Cluster::start(3, "");
     let client = cluster.client(None);
     let after = |delay_ms| NewJob { handler: "echo".into(), payload: "x".into(), delay_ms, ..Default::default() };
-    let late = client.submit(after(240_000), WITHIN).await.unwrap();
+    let late = client.submit(after(240_000), TIMEOUT).await.unwrap();
     let leader = cluster.wait_for_leader().await;
     assert_ok(&cluster.call(&["clock", &leader.name, "--offset", "5m"]));
     cluster.leader_until("another leader", |new| new.name != leader.name).await;
     assert!(measured(&cluster, "clock", "readings") > 0);
     assert!(measured(&cluster, "clock", "stamps") > 0, "the name of release 0.1.0");
-    let soon = client.submit(after(500), WITHIN).await.unwrap();
-    let state = async |id| client.get(JobId(id), 0, WITHIN).await.ok()?.job.map(|job| job.state());
+    let soon = client.submit(after(500), TIMEOUT).await.unwrap();
+    let state = async |id| client.get(JobId(id), 0, TIMEOUT).await.ok()?.job.map(|job| job.state());
     let ran = async || wanted(state(soon.id).await, |state| *state == Some(JobState::Completed));
-    wait_for("the job to run", WITHIN, ran).await;
+    wait_for("the job to run", TIMEOUT, ran).await;
     assert_eq!(state(late.id).await, Some(JobState::Scheduled), "the wrong clock must not end its delay");
 }
 
@@ -221,7 +221,7 @@ async fn no_job_goes_to_the_worker_of_a_dead_node() {
     let leader = cluster.wait_for_leader().await;
     let follower = cluster.file.nodes.iter().find(|node| node.id.0 != leader.node).unwrap();
     cluster.call(&["kill", &follower.name, "--json"]).json();
-    wait_for("the leader to notice", WITHIN, async || {
+    wait_for("the leader to notice", TIMEOUT, async || {
         let peers = cluster.wait_for_leader().await.peers;
         wanted(peers, |peers| peers.iter().any(|peer| peer.node == follower.id.0 && peer.link() == LinkState::Down))
     })

@@ -13,7 +13,7 @@ use raftdeck_test_support::{
 use tonic::Code;
 
 use super::{
-    WITHIN,
+    TIMEOUT,
     http::{JSON, send},
     users::{add_user, assert_refused, call, claim, connect},
 };
@@ -42,9 +42,9 @@ async fn an_application_has_all_of_its_roles_and_only_its_keys() {
         let admin = Keys::new(&cluster.credentials(), [node.api.to_string()]).unwrap();
         let put = |key: &'static str, lease| pb::PutRequest { key: key.into(), lease, ..Default::default() };
         let foreign = own + 10;
-        admin.grant(foreign, 10 * WITHIN).await.unwrap();
+        admin.grant(foreign, 10 * TIMEOUT).await.unwrap();
         admin.put_if(None, put("bank/a", foreign)).await.unwrap();
-        keys.grant(own, 10 * WITHIN).await.unwrap();
+        keys.grant(own, 10 * TIMEOUT).await.unwrap();
         let revision = keys.put_if(Some(("shop/a".into(), 0)), put("shop/a", own)).await.unwrap().unwrap();
         assert!(keys.changed(KeyRange::prefix("shop/").watch(revision)).await);
         assert!(keys.renew(own).await.unwrap());
@@ -71,14 +71,14 @@ async fn a_limited_operator_purges_counts_and_reads_only_what_is_its_own() {
         cluster.run(&format!("limit {queue} --running 5"));
         cluster.run(&format!("submit bench x --queue {queue} --max-attempts 1"));
     }
-    for job in admin.call(claim(), WITHIN).await.unwrap().jobs {
+    for job in admin.call(claim(), TIMEOUT).await.unwrap().jobs {
         let failure =
             wire::Failure { lease: Some(wire::LeaseRef { job: job.id, token: job.token }), ..Default::default() };
-        admin.call(wire::FailRequest { failures: vec![failure], ..Default::default() }, WITHIN).await.unwrap();
+        admin.call(wire::FailRequest { failures: vec![failure], ..Default::default() }, TIMEOUT).await.unwrap();
     }
     // The count comes from the state database, which is written with a delay.
     let viewer = add_user(&cluster, "eve", "viewer", &[]);
-    wait_for("both jobs to be counted", WITHIN, async || {
+    wait_for("both jobs to be counted", TIMEOUT, async || {
         let all = jobs(connect(&cluster, &viewer)).list(wire::ListRequest::default()).await.unwrap();
         wanted(all.into_inner().discarded, |discarded| *discarded == 2)
     })

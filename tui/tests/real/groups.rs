@@ -11,13 +11,13 @@ use raftdeck_test_support::{
 
 use super::metrics::{get, names};
 
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until all groups are ok, have their wanted leaders, and meet a condition.
 pub(crate) async fn settled(cluster: &Cluster, is_done: impl Fn(&[Group]) -> bool) -> Vec<Group> {
     let is_settled = |group: &Group| group.state == State::Ok && group.leader == group.wanted_leader;
     cluster
-        .wait_on_statuses("the groups to settle", WITHIN, |statuses| {
+        .wait_on_statuses("the groups to settle", TIMEOUT, |statuses| {
             wanted(groups::of(&statuses), |groups| {
                 !groups.is_empty() && groups.iter().all(is_settled) && is_done(groups)
             })
@@ -108,7 +108,7 @@ async fn nodes_are_added_drained_and_removed() {
     // No spare node is left.
     cluster.run("kill n4 --hard");
     // `status` fails until the groups that n4 has led have elected others.
-    wait_for("degraded groups", WITHIN, async || {
+    wait_for("degraded groups", TIMEOUT, async || {
         wanted(cluster.call(&["status"]), |status| {
             status.code == 0 && status.out.contains("group 3: degraded, n4 missing")
         })
@@ -175,7 +175,7 @@ async fn metrics_readiness_and_status_cover_all_groups() {
     cluster.run("submit echo hi --wait");
     cluster.until("status", "default").await;
     let ask = |node: NodeId, path| get(cluster.file.by_id(node).unwrap().metrics.unwrap(), path);
-    let all = wait_for("one line about jobs from their leader", WITHIN, async || {
+    let all = wait_for("one line about jobs from their leader", TIMEOUT, async || {
         let all = [1, 2, 3].map(|node| ask(NodeId(node), "/metrics").1).concat();
         wanted(all, |all| all.matches("raftdeck_jobs{queue=\"default\",state=\"completed\",group=").count() == 1)
     });
@@ -185,6 +185,6 @@ async fn metrics_readiness_and_status_cover_all_groups() {
     let first = settled(&cluster, |_| true).await.remove(0);
     cluster.run(&format!("kill {} --hard", (1..=3).map(NodeId).find(|node| !first.uses(*node)).unwrap()));
     let names_group = async || wanted(ask(first.leader.unwrap(), "/readyz").1, |text| text.starts_with("group "));
-    wait_for("the node to notice", WITHIN, names_group).await;
+    wait_for("the node to notice", TIMEOUT, names_group).await;
     refuses(&cluster, "status", 1, "no quorum in 2 groups");
 }

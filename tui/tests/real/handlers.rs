@@ -9,11 +9,11 @@ use std::{
 
 use raftdeck_shared::ids::JobId;
 use raftdeck_test_support::{
-    cluster::{CallOutput, Cluster, kill_9, node_program},
+    cluster::{CallOutput, Cluster, kill_9, node_binary},
     wait::{wait_for, wanted},
 };
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 fn with_script(script: &str) -> Cluster {
     Cluster::start(1, &format!("labels = {{ gpu = 1 }}\n[handlers.it]\ncommand = ['sh', '-c', '{script}']\n"))
@@ -40,7 +40,7 @@ async fn programs_and_their_children_end_when_the_node_is_killed() {
     let runs = || fs::read(&command_line).is_ok_and(|words| !words.is_empty());
     assert!(runs());
     kill_9([cluster.wait_for_leader().await.pid]);
-    wait_for("the end of the child", WITHIN, async || wanted(runs(), |runs| !runs)).await;
+    wait_for("the end of the child", TIMEOUT, async || wanted(runs(), |runs| !runs)).await;
 }
 
 /// Accepts a request with the body `ping`, and returns its head.
@@ -88,7 +88,7 @@ fn with_hook(settings: &str) -> (TcpListener, Cluster) {
 }
 
 fn read_head(stream: &TcpStream) -> String {
-    stream.set_read_timeout(Some(WITHIN)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
     while stream.read_line(&mut head).unwrap() > 2 {}
     head
@@ -130,7 +130,7 @@ async fn a_retry_waits_for_the_longer_of_retry_after_and_the_backoff() {
         write!(accept(&server).1, "HTTP/1.1 503 Busy\r\nconnection: close\r\nretry-after: {retry_after}\r\n\r\n")
             .unwrap();
         cluster.until(&format!("job {id}"), "failed: HTTP 503").await;
-        let job = cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap();
+        let job = cluster.client(None).get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap();
         assert_eq!(job.run_at_ms - job.history.last().unwrap().at_ms, hours * 3_600_000, "{job:?}");
     }
 }
@@ -175,15 +175,15 @@ async fn a_proxy_gets_the_whole_url_or_is_asked_for_a_tunnel() {
 
 #[test]
 fn a_program_gets_the_variables_and_the_directory_of_its_handler() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("secret"), "s3\n").unwrap();
-    let folder = folder.path().canonicalize().unwrap().display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("secret"), "s3\n").unwrap();
+    let directory = directory.path().canonicalize().unwrap().display().to_string();
     let command = r#"command = ['sh', '-c', 'touch "$TMPDIR/a" "$HOME/b" && printf "$MODE $KEY $PWD"']"#;
     let handler = format!(
-        "{command}\nworking_directory = '{folder}'\nenv = {{ MODE = 'fast', KEY = {{ file = '{folder}/secret' }} }}"
+        "{command}\nworking_directory = '{directory}'\nenv = {{ MODE = 'fast', KEY = {{ file = '{directory}/secret' }} }}"
     );
     let cluster = Cluster::start(1, &format!("[handlers.it]\n{handler}\n"));
-    assert_eq!(cluster.run("submit it --wait"), format!("1 completed in attempt 1: fast s3 {folder}\n"));
+    assert_eq!(cluster.run("submit it --wait"), format!("1 completed in attempt 1: fast s3 {directory}\n"));
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
     });
     let check = |more: &[&str]| {
         CallOutput::of(
-            &Command::new(node_program()).arg("check").arg(cluster.path("cluster.toml")).args(more).output().unwrap(),
+            &Command::new(node_binary()).arg("check").arg(cluster.path("cluster.toml")).args(more).output().unwrap(),
         )
     };
     let found = check(&["--machine"]);

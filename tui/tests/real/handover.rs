@@ -8,7 +8,7 @@ use raftdeck_test_support::{
     wait::{wait_for, wanted},
 };
 
-use super::{WITHIN, stopping::terminate};
+use super::{TIMEOUT, stopping::terminate};
 
 /// `first_choice` is the position, among the followers, of the one that gets leadership when their logs are equal.
 async fn passes_over_a_full_disk(first_choice: usize, cause: impl FnOnce(&Cluster, &NodeStatus)) {
@@ -22,12 +22,12 @@ async fn passes_over_a_full_disk(first_choice: usize, cause: impl FnOnce(&Cluste
     let is_low = |status: &NodeStatus| status.problems.iter().any(|problem| problem.kind == "low_disk");
     cluster.statuses_until("the full disk", |statuses| statuses.iter().any(is_low)).await;
     let refusal = async || wanted(cluster.call(&["transfer", full]), |output| output.err.contains("cannot lead"));
-    wait_for("the leader to know of the disk", WITHIN, refusal).await;
+    wait_for("the leader to know of the disk", TIMEOUT, refusal).await;
 
     cause(&cluster, &leader);
     let line = format!("{} hands leadership over", leader.name);
     let log = cluster.data(followers[0]).join("node.log");
-    wait_for("the handover", WITHIN, async || wanted(fs::read_to_string(&log)?, |log| log.contains(&line))).await;
+    wait_for("the handover", TIMEOUT, async || wanted(fs::read_to_string(&log)?, |log| log.contains(&line))).await;
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::{
 use raftdeck_shared::identity::Role;
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, block_for},
+    wait::{TIMEOUT, block_for},
 };
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ fn every_node_takes_a_job_and_answers_with_its_result() {
             assert_eq!(send(&cluster, place, "POST /v1/jobs", &[JSON], r#"{"handler": "nope"}"#).1["field"], "handler");
         }
         assert_eq!(send(&cluster, 0, "POST /v1/jobs", &[JSON, key], r#"{"handler": "echo"}"#).0, 409);
-        let leader = block_for("a leader", WITHIN, || {
+        let leader = block_for("a leader", TIMEOUT, || {
             Ok(cluster.call(&["status", "--json"]).json()["leader"].as_str().ok_or("no leader")?.to_owned())
         });
         cluster.run(&format!("kill {leader}"));

@@ -15,8 +15,8 @@ async fn a_console_shows_a_failover_from_before_the_restart_of_all_nodes() {
     cluster.run("down");
     cluster.up();
     let Some(terminal) = Terminal::open("journal", (160, 50)) else { return };
-    let program = env!("CARGO_BIN_EXE_raftdeck");
-    terminal.run(&format!("XDG_CONFIG_HOME=/nowhere {program} console --connect {}", cluster.file.nodes[0].api));
+    let binary = env!("CARGO_BIN_EXE_raftdeck");
+    terminal.run(&format!("XDG_CONFIG_HOME=/nowhere {binary} console --connect {}", cluster.file.nodes[0].api));
     terminal.until("the console", |screen| screen.contains("LIVE"));
     terminal.keys(&["/", "becomes leader", "Enter"]);
     terminal.until("the election", |screen| screen.contains(&format!("{} becomes leader of T{}", new.name, new.term)));

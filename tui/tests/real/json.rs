@@ -9,7 +9,7 @@ use std::{
 use raftdeck_shared::wire::RegisterRequest;
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, block_for, wanted},
+    wait::{TIMEOUT, block_for, wanted},
 };
 use serde_json::Value;
 
@@ -137,7 +137,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
         run(line);
     }
     let worker = RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], ..Default::default() };
-    cluster.client(None).call(worker, super::WITHIN).await.unwrap();
+    cluster.client(None).call(worker, super::TIMEOUT).await.unwrap();
     for line in ["workers", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"] {
         run(line);
     }
@@ -204,7 +204,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     let lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     let reader = std::thread::spawn(|| Vec::from_iter(lines.take(3).map(Result::unwrap)));
     // It prints only what happens once it has connected.
-    block_for("three events", WITHIN, || {
+    block_for("three events", TIMEOUT, || {
         run("submit echo seen --wait");
         wanted(reader.is_finished(), |is_finished| *is_finished)
     });

@@ -22,7 +22,7 @@ use tokio::{
     time::{interval, sleep, timeout},
 };
 
-const WITHIN: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const LEASE: i64 = 7;
 const TXN_KEYS: usize = 125;
 
@@ -123,7 +123,7 @@ async fn submit(client: Client, pause: Duration, mut stopped: oneshot::Receiver<
         let client = Arc::clone(&client);
         submits.spawn(async move {
             let job = NewJob { handler: "echo".into(), delay_ms: 3_600_000, ..NewJob::default() };
-            client.submit(job, WITHIN).await.unwrap();
+            client.submit(job, TIMEOUT).await.unwrap();
             due.elapsed()
         });
     }
@@ -135,7 +135,7 @@ pub(super) async fn measure(keys: usize, end: End, pause: Duration) -> Measured 
     fill(&cluster, keys, if end == End::Expiry { 3 } else { 3600 }).await;
     let (before, (stop, stopped)) = (cluster.wait_for_leader().await, oneshot::channel());
     let submits = tokio::spawn(submit(cluster.client(None), pause, stopped));
-    let puts = timeout(WITHIN, delete_all(&cluster, keys, end)).await.unwrap();
+    let puts = timeout(TIMEOUT, delete_all(&cluster, keys, end)).await.unwrap();
     drop(stop);
     let waits = submits.await.unwrap();
     let after = cluster.wait_until_equal().await.remove(0);
@@ -147,6 +147,6 @@ pub(super) async fn measure(keys: usize, end: End, pause: Duration) -> Measured 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_keys_of_a_large_lease_end_in_several_entries_and_at_one_revision() {
     raftdeck_test_support::admission::under_load();
-    let measured = measure(25_000, End::Revoke, WITHIN).await;
+    let measured = measure(25_000, End::Revoke, TIMEOUT).await;
     assert!(measured.entries >= 10, "expected at most 2,500 keys in an entry: {measured:?}");
 }

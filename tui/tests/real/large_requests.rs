@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::{
-    WITHIN,
+    TIMEOUT,
     http::{JSON, send},
     users::claim,
 };
@@ -21,7 +21,7 @@ async fn long_lists_and_long_errors_are_refused_in_a_line_that_clients_read() {
     let refusal = "bulk is 20000 jobs, the limit is 1000";
     let bulk = wire::SubmitBulkRequest { jobs: vec![wire::NewJob::default(); 20_000], ..Default::default() };
     assert_eq!(cluster.jobs("n1").submit_bulk(bulk.clone()).await.unwrap_err().message(), refusal);
-    assert!(cluster.client(None).call(bulk, WITHIN).await.unwrap_err().to_string().contains(refusal));
+    assert!(cluster.client(None).call(bulk, TIMEOUT).await.unwrap_err().to_string().contains(refusal));
     let body = format!(r#"{{"jobs": [{}]}}"#, vec!["{}"; 20_000].join(","));
     let (status, error) = send(&cluster, 0, "POST /v1/bulks", &[JSON], &body);
     assert!(status == 400 && error["error"].as_str().unwrap().ends_with(refusal), "{error}");
@@ -42,7 +42,7 @@ async fn a_stream_full_of_claims_still_takes_a_submit() {
     let frames = [claims, submit].map(|calls| wire::CallFrame { calls, ..Default::default() });
     let mut answers = cluster.jobs("n1").calls(tokio_stream::iter(frames)).await.unwrap().into_inner();
     loop {
-        for answer in timeout(2 * WITHIN, answers.message()).await.unwrap().unwrap().unwrap().answers {
+        for answer in timeout(2 * TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap().answers {
             match answer.outcome.unwrap() {
                 Outcome::Failure(failure) => assert_eq!(Code::from(failure.code), Code::ResourceExhausted),
                 Outcome::Submit(_) => return,

@@ -20,7 +20,7 @@ use raftdeck_test_support::{
     wait::{wait_for, wanted},
 };
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 /// Election timeouts that a busy machine does not exceed, and logs so short that a new node needs a snapshot.
 const SETTINGS: &str = "[timing]\ntick_ms = 50\nheartbeat_ms = 200\nelection_min_ms = 2500\nelection_max_ms = 3000\n\
@@ -32,7 +32,7 @@ const BULK_JOBS: u64 = 4;
 const PAYLOAD_BYTES: usize = 1 << 20;
 
 /// Limit for the transfer between two cuts.
-const TRANSFER_WITHIN: Duration = Duration::from_secs(300);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Ids of the new nodes. If a transfer ends before the second cut, the test repeats it with the next node.
 const LEARNERS: std::ops::RangeInclusive<u64> = 4..=8;
@@ -64,7 +64,7 @@ struct Results {
 
 /// The progress of the transfer.
 #[derive(Debug, PartialEq, Eq)]
-enum Progress {
+enum TransferPhase {
     /// The learner has requested no data.
     Before,
     /// The learner has requested the data from this offset.
@@ -83,10 +83,10 @@ impl Watch<'_> {
     }
 
     /// Checks that no node starts an election, that the term does not change, and that the stored part never shrinks.
-    async fn check(&mut self) -> Progress {
+    async fn check(&mut self) -> TransferPhase {
         let mut leader = None;
         for node in &self.cluster.file.nodes {
-            let status = one_node::status(&Credentials::None, &node.api.to_string(), WITHIN).await.unwrap();
+            let status = one_node::status(&Credentials::None, &node.api.to_string(), TIMEOUT).await.unwrap();
             let leadership = (self.leader.term, self.leader.node);
             assert_eq!((status.term, status.leader), leadership, "{} has another term or leader", status.name);
             if status.node == self.leader.node {
@@ -106,19 +106,19 @@ impl Watch<'_> {
             Some(wire::SnapshotProgress { stored, bytes }) => {
                 assert!(stored >= self.results.stored, "{} bytes were stored, now {stored}", self.results.stored);
                 (self.results.stored, self.results.bytes) = (stored, bytes);
-                Progress::During(stored)
+                TransferPhase::During(stored)
             }
-            None if applied.is_some_and(|applied| applied >= leader.applied) => Progress::Done,
+            None if applied.is_some_and(|applied| applied >= leader.applied) => TransferPhase::Done,
             // The learner has installed the snapshot and receives the entries after it.
-            None if self.results.bytes > 0 => Progress::During(self.results.bytes),
-            None => Progress::Before,
+            None if self.results.bytes > 0 => TransferPhase::During(self.results.bytes),
+            None => TransferPhase::Before,
         }
     }
 
     /// Checks that the learner has no other term or leader and starts no election. Returns its applied index.
     async fn check_learner(&self, leader: &wire::NodeStatus) -> Option<u64> {
         let address = leader.known.iter().find(|known| known.node == self.learner)?;
-        let status = one_node::status(&Credentials::None, &address.api, WITHIN).await.ok()?; // It may not be ready yet.
+        let status = one_node::status(&Credentials::None, &address.api, TIMEOUT).await.ok()?; // It may not be ready yet.
         assert!([0, leader.term].contains(&status.term), "the learner is in term {}", status.term);
         assert!([0, leader.node].contains(&status.leader), "the learner follows {}", status.leader);
         assert_eq!(status.role(), Role::Follower, "the learner campaigns");
@@ -134,10 +134,10 @@ impl Watch<'_> {
     }
 
     /// Checks the cluster until the condition holds or the transfer is done.
-    async fn until(&mut self, what: &str, condition: impl Fn(&Results, &Progress) -> bool) -> Progress {
-        wait_for(what, TRANSFER_WITHIN, async || {
+    async fn until(&mut self, what: &str, condition: impl Fn(&Results, &TransferPhase) -> bool) -> TransferPhase {
+        wait_for(what, TRANSFER_TIMEOUT, async || {
             let progress = self.check().await;
-            if progress == Progress::Done || condition(&self.results, &progress) {
+            if progress == TransferPhase::Done || condition(&self.results, &progress) {
                 Ok(progress)
             } else {
                 Err((progress, &self.results).into())
@@ -152,16 +152,16 @@ impl Watch<'_> {
         let spec = Some(wire::FaultSpec { fault: Some(Fault::Link(link)) });
         let request = wire::InjectFaultRequest { spec, ..Default::default() };
         let mut leader = one_node::admin(&Credentials::None, &self.api()).unwrap();
-        wait_for("the leader to know the learner", WITHIN, async || Ok(leader.inject_fault(request.clone()).await?))
+        wait_for("the leader to know the learner", TIMEOUT, async || Ok(leader.inject_fault(request.clone()).await?))
             .await;
     }
 
     /// Cuts the link when the learner has `part` quarters of the snapshot, for longer than an election timeout, then heals it.
     /// Returns false if the transfer was complete before the cut.
     async fn cut_at(&mut self, part: u64) -> bool {
-        let has_part = |results: &Results, progress: &Progress| match progress {
-            Progress::During(stored) => *stored >= part * results.bytes / 4,
-            Progress::Before | Progress::Done => false,
+        let has_part = |results: &Results, progress: &TransferPhase| match progress {
+            TransferPhase::During(stored) => *stored >= part * results.bytes / 4,
+            TransferPhase::Before | TransferPhase::Done => false,
         };
         self.until("a part of the snapshot", has_part).await;
         let api = self.api();
@@ -169,7 +169,7 @@ impl Watch<'_> {
         let cut = wire::InjectFaultRequest { spec, ..Default::default() };
         let cut = one_node::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap().into_inner();
         let since = Instant::now();
-        let progress = wait_for("two election timeouts", WITHIN, async || {
+        let progress = wait_for("two election timeouts", TIMEOUT, async || {
             wanted(self.check().await, |_| since.elapsed() >= 2 * ELECTION_MIN)
         })
         .await;
@@ -179,7 +179,7 @@ impl Watch<'_> {
             .heal_faults(wire::HealFaultsRequest { ids: vec![cut.id], ..Default::default() })
             .await
             .unwrap();
-        if !matches!(progress, Progress::During(stored) if stored < self.results.bytes && on_disk < self.results.bytes)
+        if !matches!(progress, TransferPhase::During(stored) if stored < self.results.bytes && on_disk < self.results.bytes)
         {
             return false;
         }
@@ -214,9 +214,9 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
             payload: random_bytes(BULK_JOBS * bulk + i + 1).into(),
             ..Default::default()
         };
-        client.submit_bulk((0..BULK_JOBS).map(job).collect(), TRANSFER_WITHIN).await.unwrap();
+        client.submit_bulk((0..BULK_JOBS).map(job).collect(), TRANSFER_TIMEOUT).await.unwrap();
     }
-    wait_for("a compacted log", TRANSFER_WITHIN, async || {
+    wait_for("a compacted log", TRANSFER_TIMEOUT, async || {
         wanted(cluster.wait_for_leader().await.first, |first| *first > 1)
     })
     .await;
@@ -228,7 +228,7 @@ async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
         let mut watch = Watch { cluster: &cluster, leader: leader.clone(), learner, results: Results::default() };
         watch.slow_down().await;
         let was_cut = watch.cut_at(1).await && watch.cut_at(2).await;
-        watch.until("the learner to catch up", |_, progress| *progress == Progress::Done).await;
+        watch.until("the learner to catch up", |_, progress| *progress == TransferPhase::Done).await;
         let (took, database) = (started.elapsed(), fs::metadata(watch.data("state.db")).unwrap());
         let results = watch.results;
         assert_eq!(added.await.unwrap().json()["role"], "learner");

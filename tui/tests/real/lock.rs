@@ -11,7 +11,7 @@ use raftdeck_test_support::{
     wait::{wait_for, wanted},
 };
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 fn lock(cluster: &Cluster, script: &str) -> Child {
     let mut command = cluster.command(&["lock", "name"]);
@@ -49,5 +49,5 @@ async fn a_child_that_ignores_sigterm_does_not_outlive_the_lock() {
     let child = Process::of(first_line(holder.stdout.take()).parse().unwrap()).unwrap();
     Process::of(holder.id()).unwrap().terminate();
     holder.wait().unwrap();
-    wait_for("the end of the child", WITHIN, async || wanted(child.is_alive(), |is_alive| !is_alive)).await;
+    wait_for("the end of the child", TIMEOUT, async || wanted(child.is_alive(), |is_alive| !is_alive)).await;
 }

@@ -20,7 +20,7 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 /// Clients that submit continuously, and the jobs that were acknowledged.
 pub(crate) struct Load {
@@ -69,7 +69,7 @@ impl Load {
     /// Waits until `jobs` more jobs are acknowledged.
     pub(crate) async fn some_more(&self, jobs: usize) {
         let goal = self.count() + jobs;
-        wait_for("more acknowledged jobs", WITHIN, async || wanted(self.count(), |jobs| *jobs >= goal)).await;
+        wait_for("more acknowledged jobs", TIMEOUT, async || wanted(self.count(), |jobs| *jobs >= goal)).await;
     }
 
     pub(crate) async fn end(self) -> (BTreeMap<u64, String>, u64) {
@@ -100,7 +100,7 @@ pub(crate) async fn check(cluster: &Cluster, acknowledged: BTreeMap<u64, String>
     let (mut ids, mut before) = (Vec::new(), 0);
     loop {
         let page = wire::ListRequest { before_id: before, limit: 1000, ..Default::default() };
-        let page = client.list(page, WITHIN).await.unwrap();
+        let page = client.list(page, TIMEOUT).await.unwrap();
         ids.extend(page.jobs.iter().map(|job| job.id));
         before = page.jobs.last().map_or(0, |job| job.id);
         if !page.more {
@@ -118,7 +118,7 @@ pub(crate) async fn check(cluster: &Cluster, acknowledged: BTreeMap<u64, String>
         let (client, some) = (Arc::clone(&client), some.to_vec());
         tokio::spawn(async move {
             for (id, payload) in some {
-                let job = client.get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap();
+                let job = client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap();
                 assert_eq!(job.payload.as_ref(), payload.as_bytes(), "job {id}");
             }
         })
@@ -236,9 +236,9 @@ fn invalid_input_gives_one_line_and_changes_no_member() {
     assert_eq!(cluster.call(&["remove", down]).code, 0);
     assert_eq!(cluster.call(&["remove", other]).code, 0);
     refused(&["remove", &leader], 1, &format!("{leader} is the last voter and cannot be removed"));
-    let folder = cluster.path(down);
-    let folder = folder.canonicalize().unwrap();
-    let line = format!("{down} was a node of this cluster before ({}): choose another name", folder.display());
+    let directory = cluster.path(down);
+    let directory = directory.canonicalize().unwrap();
+    let line = format!("{down} was a node of this cluster before ({}): choose another name", directory.display());
     refused(&["add", down], 1, &line);
     assert_eq!(cluster.call(&["members", "--json"]).json()["members"].as_array().unwrap().len(), 1);
 }

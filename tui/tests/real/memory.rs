@@ -12,7 +12,7 @@ use raftdeck_shared::{
 use raftdeck_test_support::{cluster::Cluster, wait::wait_for};
 use tonic::Code;
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 /// Nodes with these budgets, of which the first serves keys. A budget of 64 MB leaves 17.5 MB for jobs and keys.
 async fn with_budgets(budgets: &[u32]) -> (Cluster, KvClient<raftdeck_shared::client::Channel>) {
@@ -37,14 +37,14 @@ fn put(key: impl std::fmt::Display, bytes: usize) -> PutRequest {
 }
 
 /// Submits jobs that take 1 MB. Payloads would be left to the disk; the names of events are not.
-async fn submit_to(queue: &str, client: &Client, within: Duration) -> Result<Vec<u64>, ClientError> {
+async fn submit_to(queue: &str, client: &Client, timeout: Duration) -> Result<Vec<u64>, ClientError> {
     let events = (0..100).map(|number| format!("{number:0128}")).collect();
     let job = NewJob { handler: "bench".into(), queue: queue.into(), events, ..NewJob::default() };
-    Ok(client.submit_bulk(vec![job; 27], within).await?.iter().map(|job| job.id).collect())
+    Ok(client.submit_bulk(vec![job; 27], timeout).await?.iter().map(|job| job.id).collect())
 }
 
-async fn submit(client: &Client, within: Duration) -> Result<Vec<u64>, ClientError> {
-    submit_to("default", client, within).await
+async fn submit(client: &Client, timeout: Duration) -> Result<Vec<u64>, ClientError> {
+    submit_to("default", client, timeout).await
 }
 
 #[tokio::test]
@@ -75,9 +75,9 @@ async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
     assert_eq!(keys.put(put("more", 1)).await.unwrap_err().code(), Code::ResourceExhausted);
     cluster.until("status", "n3: jobs and keys take 18.").await;
     for id in &accepted[0] {
-        client.call(CancelRequest { id: *id, session: None }, WITHIN).await.unwrap();
+        client.call(CancelRequest { id: *id, session: None }, TIMEOUT).await.unwrap();
     }
-    submit(&client, WITHIN).await.unwrap();
+    submit(&client, TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn requests_in_flight_count_towards_the_limit() {
     // A put that has timed out may be stored too, so the store says how much is left.
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), count_only: true, ..RangeRequest::default() };
     for number in accepted.len()..17 {
-        wait_for("the rest of the memory is used", WITHIN, async || {
+        wait_for("the rest of the memory is used", TIMEOUT, async || {
             if keys.clone().range(all.clone()).await?.get_ref().count < 17 {
                 keys.clone().put(put(40 + number, 1_000_000)).await?;
             }
@@ -139,7 +139,7 @@ async fn a_full_queue_stops_no_lock() {
     let (cluster, _) = with_budgets(&[64]).await;
     let client = cluster.client(None);
     for _ in 0..18 {
-        submit(&client, WITHIN).await.unwrap();
+        submit(&client, TIMEOUT).await.unwrap();
     }
     submit(&client, Duration::from_millis(500)).await.unwrap_err();
     let locked =
@@ -152,7 +152,7 @@ async fn overwritten_and_deleted_keys_make_room_by_themselves() {
     raftdeck_test_support::admission::under_load();
     let (_cluster, keys) = with_budgets(&[64]).await;
     let put_when_there_is_room = async |key: &str| {
-        wait_for("room for a key", WITHIN, async || Ok(keys.clone().put(put(key, 1_000_000)).await?)).await;
+        wait_for("room for a key", TIMEOUT, async || Ok(keys.clone().put(put(key, 1_000_000)).await?)).await;
     };
     for _ in 0..25 {
         put_when_there_is_room("same").await;

@@ -13,7 +13,7 @@ use raftdeck_test_support::{
     wait::{wait_for, wanted},
 };
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 /// The status code and the body of an answer.
 pub(crate) fn get(address: SocketAddr, path: &str) -> (u16, String) {
@@ -44,11 +44,11 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
     // The leader measures the connections once a second.
     let has_count = |line: &str| line.contains("round_trip_time_seconds_count{") && !line.ends_with(" 0");
     let measured = async || wanted(scrape(), |all| all.iter().flat_map(|text| text.lines()).any(has_count));
-    let all = wait_for("a round trip", WITHIN, measured).await.concat();
+    let all = wait_for("a round trip", TIMEOUT, measured).await.concat();
     let samples: String = all.lines().filter(|line| !line.starts_with('#')).flat_map(|line| [line, "\n"]).collect();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/monitoring");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/monitoring");
     for file in ["alerts.yaml", "dashboard.json"] {
-        let text = fs::read_to_string(folder.join(file)).unwrap();
+        let text = fs::read_to_string(directory.join(file)).unwrap();
         let mut missing: Vec<&str> = names(&text).difference(&names(&samples)).copied().collect();
         missing.retain(|name| !name.starts_with("raftdeck_group_")); // These need several groups.
         assert!(names(&text).len() > 10 && missing.is_empty(), "{file}: there is no {missing:?} in\n{all}");
@@ -68,8 +68,8 @@ async fn a_node_without_a_majority_lives_and_is_not_ready() {
     let cluster = Cluster::start(3, "");
     let statuses = cluster.all_statuses().await;
     let address = cluster.file.nodes[0].metrics.unwrap();
-    wait_for("the node to be ready", WITHIN, async || wanted(get(address, "/readyz"), |reply| reply.0 == 200)).await;
+    wait_for("the node to be ready", TIMEOUT, async || wanted(get(address, "/readyz"), |reply| reply.0 == 200)).await;
     kill_9(statuses[1..].iter().map(|status| status.pid));
-    wait_for("the node to notice", WITHIN, async || wanted(get(address, "/readyz"), |reply| reply.0 == 503)).await;
+    wait_for("the node to notice", TIMEOUT, async || wanted(get(address, "/readyz"), |reply| reply.0 == 503)).await;
     assert_eq!((get(address, "/livez").0, get(address, "/other").0), (200, 404));
 }

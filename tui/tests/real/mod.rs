@@ -8,6 +8,7 @@ mod bad_input;
 mod bad_requests;
 mod behaviours;
 mod bench;
+mod bootstrap;
 mod certificates;
 mod connections;
 mod console;
@@ -22,7 +23,6 @@ mod etcd_defaults;
 mod etcd_moving;
 mod etcd_on_disk;
 mod faults;
-mod founding;
 mod grants;
 mod groups;
 mod handlers;
@@ -80,17 +80,17 @@ use raftdeck_test_support::{
 };
 use tokio::time::timeout;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Text files of this repository.
 fn text_files() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut folders = vec![root.join("node"), root.join("tui"), root.join("shared"), root.join("proto")];
+    let mut directories = vec![root.join("node"), root.join("tui"), root.join("shared"), root.join("proto")];
     let mut files = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+    while let Some(directory) = directories.pop() {
+        for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
             match path.extension().and_then(|e| e.to_str()) {
-                _ if path.is_dir() => folders.push(path),
+                _ if path.is_dir() => directories.push(path),
                 Some("rs" | "md" | "toml" | "proto" | "scn") => files.push(path),
                 _ => {}
             }
@@ -111,7 +111,7 @@ async fn finished(cluster: &Cluster, ids: &[u64]) -> BTreeMap<u64, wire::Job> {
     let mut jobs = BTreeMap::new();
     for id in ids {
         let job = wait_for(&format!("job {id} to finish"), Duration::from_secs(60), async || {
-            let job = client.get(JobId(*id), 0, WITHIN).await?.job.ok_or("no job")?;
+            let job = client.get(JobId(*id), 0, TIMEOUT).await?.job.ok_or("no job")?;
             wanted(job, |job| matches!(job.state(), JobState::Completed | JobState::Cancelled | JobState::Discarded))
         })
         .await;
@@ -151,7 +151,7 @@ async fn count_words(files_max: usize) {
     let mut ids = Vec::new();
     for half in files.chunks(files.len().div_ceil(2)) {
         for some in half.chunks(50) {
-            let jobs = client.submit_bulk(some.iter().map(job).collect(), WITHIN).await.unwrap();
+            let jobs = client.submit_bulk(some.iter().map(job).collect(), TIMEOUT).await.unwrap();
             ids.extend(jobs.iter().map(|j| j.id));
         }
         // The first of these jobs run, and the last ones wait.
@@ -199,7 +199,7 @@ async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
             })
         })
         .collect();
-    wait_for("some load", WITHIN, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 300)).await;
+    wait_for("some load", TIMEOUT, async || wanted(acknowledged.lock().unwrap().len(), |jobs| *jobs >= 300)).await;
     let pids: Vec<u32> = cluster.all_statuses().await.iter().map(|s| s.pid).collect();
     assert_eq!(pids.len(), 5);
     kill_9(pids);
@@ -211,7 +211,7 @@ async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
     let client = cluster.client(None);
     let acknowledged = std::mem::take(&mut *acknowledged.lock().unwrap());
     for (id, payload) in &acknowledged {
-        let job = client.get(JobId(*id), 0, WITHIN).await.unwrap().job.unwrap();
+        let job = client.get(JobId(*id), 0, TIMEOUT).await.unwrap().job.unwrap();
         assert_eq!((job.state(), job.payload.as_ref()), (JobState::Available, payload.as_bytes()), "job {id}");
     }
     cluster.wait_until_equal().await;
@@ -231,7 +231,7 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing_and_is_replaced() {
     let request = SubmitRequest { job: Some(echo()), session: None };
     let old_reply = timeout(Duration::from_secs(1), cluster.jobs(&old.name).submit(request)).await;
     assert!(!matches!(old_reply, Ok(Ok(_))), "{old_reply:?}");
-    let job = cluster.client(Some(&new.name)).submit(echo(), WITHIN).await.unwrap();
+    let job = cluster.client(Some(&new.name)).submit(echo(), TIMEOUT).await.unwrap();
     assert_eq!(finished(&cluster, &[job.id]).await[&job.id].state(), JobState::Completed);
     let deposed = cluster.node_until(old.node, "its step down", |s| s.role() != Role::Leader).await;
     assert_eq!(

@@ -23,7 +23,7 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The entry of a queue in `queues --json`.
 fn queue(cluster: &Cluster, name: &str) -> Value {
@@ -33,7 +33,7 @@ fn queue(cluster: &Cluster, name: &str) -> Value {
 }
 
 async fn wait_for_state(cluster: &Cluster, id: &str, state: &str) {
-    wait_for(&format!("job {id} to be {state}"), WITHIN, async || {
+    wait_for(&format!("job {id} to be {state}"), TIMEOUT, async || {
         wanted(cluster.call(&["job", id, "--json"]).json(), |job| job["state"] == state)
     })
     .await;
@@ -80,7 +80,7 @@ async fn discarded_jobs_are_found_and_retried_with_their_ids_and_their_history()
     assert_eq!((summary["jobs"].as_u64(), groups.collect::<Vec<_>>()), (Some(3), vec![Some(2), Some(1)]));
     assert_eq!(cluster.call(&["retry", "1", "--json"]).json()["id"], 1);
     // It fails again, with one more attempt and its old history.
-    wait_for("job 1 to fail again", WITHIN, async || {
+    wait_for("job 1 to fail again", TIMEOUT, async || {
         let job = cluster.call(&["job", "1", "--json"]).json();
         wanted(job, |job| {
             job["state"] == "discarded" && job["attempt"] == 2 && job["history"][0]["what"] == "submitted"
@@ -125,7 +125,7 @@ async fn a_purge_deletes_finished_jobs_on_every_node() {
     cluster.call(&["purge", "--queue", "mail", "--state", "completed", "--older-than", "1h", "--json"]).json();
     assert_eq!(jobs(), 2, "no job is that old");
     cluster.call(&["purge", "--queue", "mail", "--state", "completed", "--json"]).json();
-    wait_for("the job to be deleted", WITHIN, async || wanted(jobs(), |jobs| *jobs == 1)).await;
+    wait_for("the job to be deleted", TIMEOUT, async || wanted(jobs(), |jobs| *jobs == 1)).await;
     cluster.wait_until_equal().await;
     let leader = cluster.wait_for_leader().await.name;
     let next = if leader == "n1" { "n2" } else { "n1" };
@@ -136,7 +136,7 @@ async fn a_purge_deletes_finished_jobs_on_every_node() {
 }
 
 #[test]
-fn a_restart_without_a_program_stops_no_node() {
+fn a_restart_without_a_binary_stops_no_node() {
     let cluster = Cluster::start(1, "");
     let node = || cluster.call(&["status", "--json"]).json()["nodes"][0].clone();
     let before = node();
@@ -156,7 +156,7 @@ async fn a_rolling_restart_fails_no_submit() {
             let mut submitted = 0;
             while !stopped.load(Ordering::Relaxed) {
                 let job = NewJob { handler: "echo".into(), ..Default::default() };
-                client.submit(job, WITHIN).await.unwrap();
+                client.submit(job, TIMEOUT).await.unwrap();
                 submitted += 1;
             }
             submitted
@@ -168,7 +168,7 @@ async fn a_rolling_restart_fails_no_submit() {
     let pids = restarted["nodes"].as_array().unwrap().iter().map(|node| node["pid"].as_u64());
     assert_eq!(pids.collect::<BTreeSet<_>>().len(), 3, "{restarted}");
     // A job that a stopping node had just claimed returns when its lease ends, and is retried some seconds later.
-    wait_for("every job to complete", 3 * WITHIN, async || {
+    wait_for("every job to complete", 3 * TIMEOUT, async || {
         wanted(queue(&cluster, "default"), |queue| queue["completed"] == submitted)
     })
     .await;
@@ -185,7 +185,7 @@ async fn the_requests_of_operators_are_logged_and_observed_with_their_sender() {
     let mut events = admin.observe(all).await.unwrap().into_inner();
     let mut seen = Vec::new();
     while seen.len() < 4 {
-        let event = tokio::time::timeout(WITHIN, events.message()).await.expect("more requests").unwrap().unwrap();
+        let event = tokio::time::timeout(TIMEOUT, events.message()).await.expect("more requests").unwrap().unwrap();
         let Some(Event::Observations(observations)) = event.event else { continue };
         let is_request = |observation: &Observation| matches!(observation.what, Some(What::Operator(_)));
         let requests = observations.list.into_iter().filter(is_request);

@@ -9,7 +9,7 @@ use raftdeck_test_support::{
 };
 use serde_json::{Value, json};
 
-use super::{WITHIN, groups::settled};
+use super::{TIMEOUT, groups::settled};
 
 fn restore(backup: &str, options: &[&str]) -> (Cluster, Value) {
     let mut new = Cluster::empty();
@@ -132,7 +132,7 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
     old.reload();
     old.run("restart n1");
     let backup = old.path("backup").display().to_string();
-    wait_for("a leader", WITHIN, async || wanted(old.call(&["status"]).code, |code| *code == 0)).await;
+    wait_for("a leader", TIMEOUT, async || wanted(old.call(&["status"]).code, |code| *code == 0)).await;
     old.run(&format!("backup {backup}"));
 
     let (new, restored) = restore(&backup, &[]);
@@ -164,8 +164,8 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
 #[test]
 fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
     raftdeck_test_support::admission::under_load();
-    let folder = raftdeck_test_support::folder::TestFolder::in_memory();
-    let (dir, report) = (folder.path().display(), folder.path().join("report.html"));
+    let directory = raftdeck_test_support::directory::TestDirectory::in_memory();
+    let (dir, report) = (directory.path().display(), directory.path().join("report.html"));
     let options = "--nodes 4 --groups 3 --seed 1 --for 3s --leader-within 30s --json";
     let line = format!("chaos {options} --dir {dir} --report {}", report.display());
     let verdict = Cluster::call_elsewhere(&Vec::from_iter(line.split(' '))).json();
@@ -177,11 +177,11 @@ fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
 fn chaos_checks_that_the_majority_serves_beside_a_broken_minority() {
     raftdeck_test_support::admission::under_load();
     for (groups, kind, fault) in [(1, "hanging-disk", "hanging disk"), (3, "one-way-link", "one-way cut")] {
-        let folder = raftdeck_test_support::folder::TestFolder::in_memory();
-        let report = folder.path().join("report.html");
+        let directory = raftdeck_test_support::directory::TestDirectory::in_memory();
+        let report = directory.path().join("report.html");
         let minority = format!("--broken-minority {kind} --max-outage 1m");
         let options = format!("--nodes 3 --groups {groups} --seed 1 --for 3s --leader-within 30s {minority} --json");
-        let line = format!("chaos {options} --dir {} --report {}", folder.path().display(), report.display());
+        let line = format!("chaos {options} --dir {} --report {}", directory.path().display(), report.display());
         let verdict = Cluster::call_elsewhere(&Vec::from_iter(line.split(' '))).json();
         assert_eq!(
             (&verdict["passed"], &verdict["faults"]),
@@ -200,7 +200,7 @@ async fn the_only_link_between_two_followers_is_neither_restarted_nor_removed() 
         cluster.call(&["transfer", "n1"]);
         wanted(cluster.wait_for_leader().await.node, |node| *node == 1)
     };
-    wait_for("n1 as the leader", WITHIN, leads).await;
+    wait_for("n1 as the leader", TIMEOUT, leads).await;
     cluster.wait_until_equal().await;
     cluster.run("link n2 n3 --loss 100% --for 10m");
     let refusal = async || {
@@ -208,7 +208,7 @@ async fn the_only_link_between_two_followers_is_neither_restarted_nor_removed() 
             error.contains("the others no quorum")
         })
     };
-    wait_for("a refusal", WITHIN, refusal).await;
+    wait_for("a refusal", TIMEOUT, refusal).await;
     let output = cluster.call(&["remove", "n1"]);
     assert!(output.err.contains("--force removes it anyway"), "{output:?}");
 }

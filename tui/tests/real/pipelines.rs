@@ -5,8 +5,8 @@ use serde_json::Value;
 
 /// `gate` fails until the file `open` is there. `sum` adds the results of its parents to its payload.
 fn start(groups: u32) -> Cluster {
-    let folder = tempfile::tempdir().unwrap();
-    let handlers = folder.path().join("handlers.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let handlers = directory.path().join("handlers.toml");
     let text = r#"
         [handlers.gate]
         command = ["sh", "-c", 'test -e "$(cat)" || exit 100; echo 1']

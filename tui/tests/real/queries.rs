@@ -12,7 +12,7 @@ use raftdeck_shared::{
 use raftdeck_test_support::cluster::{Cluster, kill_9};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use super::{WITHIN, routing};
+use super::{TIMEOUT, routing};
 
 const QUEUES: [&str; 5] = ["mail", "mail.eu", "images", "q1", "wide@3"];
 const WORDS: [&str; 5] = ["Order 1042", "order 77", "MÜLLER", "timeout", "say \"hi\""];
@@ -35,7 +35,7 @@ async fn fill(client: &Client, rng: &mut StdRng) -> Vec<u64> {
             suspended: rng.random_bool(0.1),
             ..NewJob::default()
         };
-        ids.extend(client.submit_bulk((0..10).map(job).collect(), WITHIN).await.unwrap().iter().map(|job| job.id));
+        ids.extend(client.submit_bulk((0..10).map(job).collect(), TIMEOUT).await.unwrap().iter().map(|job| job.id));
         let (queues, handlers) = (vec![queue.into()], vec!["own".into()]);
         let claim = ClaimRequest {
             worker: "w".into(),
@@ -52,21 +52,21 @@ async fn fill(client: &Client, rng: &mut StdRng) -> Vec<u64> {
             match place {
                 1 => drop(
                     client
-                        .ack_all(vec![raftdeck_shared::wire::Ack { lease, ..Default::default() }], WITHIN)
+                        .ack_all(vec![raftdeck_shared::wire::Ack { lease, ..Default::default() }], TIMEOUT)
                         .await
                         .unwrap(),
                 ),
-                _ => drop(client.fail(failure, WITHIN).await.unwrap()),
+                _ => drop(client.fail(failure, TIMEOUT).await.unwrap()),
             }
         }
-        client.cancel(JobId(pick(rng, &ids)), WITHIN).await.unwrap();
+        client.cancel(JobId(pick(rng, &ids)), TIMEOUT).await.unwrap();
     }
     ids
 }
 
 /// Reads the jobs one by one, in the order of a list.
 async fn read_all(client: &Client, ids: &[u64]) -> Vec<Job> {
-    let replies = join_all(ids.iter().map(|id| client.get(JobId(*id), 0, WITHIN))).await;
+    let replies = join_all(ids.iter().map(|id| client.get(JobId(*id), 0, TIMEOUT))).await;
     let existing = replies.into_iter().filter(|reply| !matches!(reply, Err(ClientError::Refused { .. })));
     let mut jobs = Vec::from_iter(existing.map(|reply| reply.unwrap().job.unwrap()));
     jobs.sort_by_key(|job| Reverse((job.submitted_at_ms, job.id)));
@@ -110,7 +110,7 @@ async fn list_all(client: &Client, query: &str, limit: u32, by_position: bool) -
         ListRequest { query: query.into(), limit, before_ms: by_position.then_some(0), ..Default::default() };
     let mut ids = Vec::new();
     loop {
-        let page = client.list(request.clone(), WITHIN).await.unwrap();
+        let page = client.list(request.clone(), TIMEOUT).await.unwrap();
         ids.extend(page.jobs.iter().map(|job| job.id));
         if !page.more {
             return ids;
@@ -122,7 +122,7 @@ async fn list_all(client: &Client, query: &str, limit: u32, by_position: bool) -
 
 async fn count(client: &Client, query: &str) -> u64 {
     let request = ListRequest { query: query.into(), summary: true, ..Default::default() };
-    client.search(request, WITHIN, |_| ControlFlow::Continue(())).await.unwrap().summary.unwrap().jobs
+    client.search(request, TIMEOUT, |_| ControlFlow::Continue(())).await.unwrap().summary.unwrap().jobs
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,7 +137,7 @@ async fn random_queries_find_what_a_plain_filter_finds() {
         let ballast = NewJob { suspended: true, payload: vec![b'.'; 500].into(), ..routing::job("own", 2) };
         for _ in 0..2 {
             client
-                .submit_bulk(vec![NewJob { queue: "{mail}.ballast".into(), ..ballast.clone() }; 800], WITHIN)
+                .submit_bulk(vec![NewJob { queue: "{mail}.ballast".into(), ..ballast.clone() }; 800], TIMEOUT)
                 .await
                 .unwrap();
         }
@@ -145,7 +145,7 @@ async fn random_queries_find_what_a_plain_filter_finds() {
         cluster.run("restart n1");
         for action in [BulkAction::Cancel, BulkAction::Purge] {
             let request = action.on(&"queue:*ballast".parse().unwrap());
-            assert_eq!(client.bulk(request, WITHIN, |_| ()).await.unwrap().done, 1600);
+            assert_eq!(client.bulk(request, TIMEOUT, |_| ()).await.unwrap().done, 1600);
         }
         ids.extend(fill(&client, rng).await);
         let mut jobs = read_all(&client, &ids).await;
@@ -159,7 +159,7 @@ async fn random_queries_find_what_a_plain_filter_finds() {
             if round > 50 && round % 3 == 0 {
                 let gone = Vec::from_iter(matching.iter().filter(|job| job.finished_at_ms.is_some()).map(|job| job.id));
                 let request = BulkAction::Purge.on(&format!("state:finished {query}").parse().unwrap());
-                assert_eq!(client.bulk(request, WITHIN, |_| ()).await.unwrap().done, gone.len() as u64, "{query}");
+                assert_eq!(client.bulk(request, TIMEOUT, |_| ()).await.unwrap().done, gone.len() as u64, "{query}");
                 jobs.retain(|job| !gone.contains(&job.id));
                 assert!(
                     read_all(&client, &ids).await.iter().map(|job| job.id).eq(jobs.iter().map(|job| job.id)),
@@ -180,11 +180,11 @@ async fn a_search_and_an_action_of_many_steps_miss_no_job() {
             payload: format!("n{round}-{n}.").into(),
             ..routing::job("own", if round % 5 == 4 { 3 } else { 2 })
         };
-        client.submit_bulk((0..1000).map(job).collect(), WITHIN).await.unwrap();
+        client.submit_bulk((0..1000).map(job).collect(), TIMEOUT).await.unwrap();
     }
     for action in [BulkAction::Suspend, BulkAction::Unsuspend, BulkAction::Terminate, BulkAction::Purge] {
         assert_eq!(list_all(&client, "payload:-7.", 3, true).await.len(), 10, "before {action}");
-        let reply = client.bulk(action.on(&"handler:own".parse().unwrap()), WITHIN, |_| ()).await.unwrap();
+        let reply = client.bulk(action.on(&"handler:own".parse().unwrap()), TIMEOUT, |_| ()).await.unwrap();
         assert_eq!((reply.done, reply.skipped), (10_000, 0), "{action}");
     }
     assert_eq!(count(&client, "").await, 0);
@@ -194,11 +194,11 @@ async fn a_search_and_an_action_of_many_steps_miss_no_job() {
 async fn an_action_stops_when_its_caller_leaves_and_the_audit_log_says_so() {
     let cluster = routing::start(1, 1);
     let client = cluster.client(None);
-    client.submit_bulk(vec![NewJob { delay_ms: 3_600_000, ..routing::job("own", 2) }; 1000], WITHIN).await.unwrap();
+    client.submit_bulk(vec![NewJob { delay_ms: 3_600_000, ..routing::job("own", 2) }; 1000], TIMEOUT).await.unwrap();
     let request = BulkRequest { rate: 5, ..BulkAction::Retry.on(&"state:scheduled".parse().unwrap()) };
     let (progress, mut seen) = tokio::sync::watch::channel(0);
     tokio::select! {
-        reply = client.bulk(request, WITHIN, |reply| _ = progress.send_replace(reply.done)) => panic!("{reply:?}"),
+        reply = client.bulk(request, TIMEOUT, |reply| _ = progress.send_replace(reply.done)) => panic!("{reply:?}"),
         _ = seen.wait_for(|done| *done > 0) => {}
     }
     cluster.until("audit", "retry the jobs that match state:scheduled: interrupted after").await;
@@ -210,17 +210,17 @@ async fn a_group_that_is_down_is_named_and_a_bound_action_leaves_it_alone() {
     let cluster = routing::start(3, 1);
     let client = cluster.client(None);
     for group in 2..=4 {
-        client.submit(routing::job("own", group), WITHIN).await.unwrap();
+        client.submit(routing::job("own", group), TIMEOUT).await.unwrap();
     }
     kill_9([cluster.status(1).await.unwrap().pid]);
     let request = ListRequest { query: "handler:own".into(), skip_unavailable: true, ..Default::default() };
-    let page = client.search(request.clone(), WITHIN, |_| ControlFlow::Continue(())).await.unwrap();
+    let page = client.search(request.clone(), TIMEOUT, |_| ControlFlow::Continue(())).await.unwrap();
     assert_eq!((page.jobs.len(), page.unavailable_groups.len()), (2, 1));
-    let summary = client.summarize(request, WITHIN).await.unwrap();
+    let summary = client.summarize(request, TIMEOUT).await.unwrap();
     assert_eq!((summary.jobs, summary.incomplete), (2, true));
     cluster.up();
     let bound = BulkRequest { as_of: summary.as_of, ..BulkAction::Cancel.on(&"handler:own".parse().unwrap()) };
-    assert_eq!(client.bulk(bound, WITHIN, |_| ()).await.unwrap().done, 2);
+    assert_eq!(client.bulk(bound, TIMEOUT, |_| ()).await.unwrap().done, 2);
     assert_eq!(count(&client, "state:waiting").await, 1);
 }
 
@@ -229,12 +229,12 @@ async fn a_caller_may_delete_each_page_before_it_asks_for_the_next() {
     let cluster = routing::start(1, 1);
     let client = cluster.client(None);
     for group in [2, 3, 4, 2, 3, 4] {
-        let job = client.submit(routing::job("own", group), WITHIN).await.unwrap();
-        client.cancel(JobId(job.id), WITHIN).await.unwrap();
+        let job = client.submit(routing::job("own", group), TIMEOUT).await.unwrap();
+        client.cancel(JobId(job.id), TIMEOUT).await.unwrap();
     }
     let mut request = ListRequest { limit: 2, ..Default::default() };
     for _ in 0..3 {
-        let page = client.list(request.clone(), WITHIN).await.unwrap();
+        let page = client.list(request.clone(), TIMEOUT).await.unwrap();
         cluster.run(&format!("purge {} {}", page.jobs[0].id, page.jobs[1].id));
         request.before_id = page.next_before;
     }
@@ -246,11 +246,11 @@ async fn a_cancel_does_not_start_a_matching_child_in_another_group() {
     let cluster = routing::start(1, 1);
     let client = cluster.client(None);
     for _ in 0..4 {
-        client.submit_bulk(vec![routing::job("own", 2); 1000], WITHIN).await.unwrap();
+        client.submit_bulk(vec![routing::job("own", 2); 1000], TIMEOUT).await.unwrap();
     }
-    let parent = client.submit(routing::job("own", 2), WITHIN).await.unwrap().id;
+    let parent = client.submit(routing::job("own", 2), TIMEOUT).await.unwrap().id;
     let after = vec![raftdeck_shared::wire::After { job: parent, if_failed: "run".into(), ..Default::default() }];
-    client.submit(NewJob { after, ..routing::job("echo", 4) }, WITHIN).await.unwrap();
+    client.submit(NewJob { after, ..routing::job("echo", 4) }, TIMEOUT).await.unwrap();
     assert_eq!(cluster.call(&["cancel", "--state", "unfinished", "--json"]).json()["cancelled"], 4002);
     assert_eq!(count(&client, "attempt>0").await, 0);
 }

@@ -11,7 +11,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, block_for, wait_for, wanted},
+    wait::{TIMEOUT, block_for, wait_for, wanted},
 };
 use serde_json::json;
 use tonic::{Request, Status, client::Grpc};
@@ -204,12 +204,12 @@ async fn walk(groups: usize) {
     let removal =
         Cluster::call_elsewhere(&["remove", "n4", "--connect", &api, "--cert", certificate.to_str().unwrap()]);
     assert_eq!(removal.code, 0, "{removal:?}");
-    block_for("n4 to learn of its removal", WITHIN, || {
+    block_for("n4 to learn of its removal", TIMEOUT, || {
         wanted(std::fs::read_to_string(cluster.path("n4/node.log"))?, |log| log.contains("was removed"))
     });
     cluster.run("cut n3 / n1 --for 10m");
     cluster.run("cut n3 / n2 --for 10m");
-    block_for("a leader without n3", WITHIN, || {
+    block_for("a leader without n3", TIMEOUT, || {
         wanted(cluster.call(&["user", "disable", "revoked"]), |output| output.code == 0)
     });
     cluster.run("user set narrowed --role operator --queue other");
@@ -241,10 +241,10 @@ async fn walk(groups: usize) {
 
     // The same requests do work for a user that has the right.
     let valid = add_user(&cluster, "valid", "operator", &["mail"]);
-    block_for("a submit", WITHIN, || {
+    block_for("a submit", TIMEOUT, || {
         wanted(served_routes(&cluster, 0, &valid, job), |lines| lines.contains(&"POST /v1/jobs".into()))
     });
-    wait_for("a bulk action", WITHIN, async || {
+    wait_for("a bulk action", TIMEOUT, async || {
         let served =
             [served_rpcs(&cluster, 0, &valid, job, &[]).await, served_rpcs(&cluster, 1, &valid, job, &[]).await];
         wanted(served.concat(), |calls| calls.contains(&"BulkActions.Act".into()))

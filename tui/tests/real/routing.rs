@@ -16,7 +16,7 @@ use raftdeck_test_support::{
 use tokio::sync::Mutex;
 use tonic::{Code, Request};
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 pub(super) fn start(nodes: u16, replicas: usize) -> Cluster {
     Cluster::start(nodes, &format!("[groups]\ncount = 4\nreplicas = {replicas}\n[handlers.own]\nexternal = true\n"))
@@ -40,9 +40,9 @@ pub(super) fn in_group<T>(group: Option<u64>, message: T) -> Request<T> {
 
 pub(super) async fn until(client: &Client, id: u64, state: JobState) {
     let has_state = async || {
-        wanted(client.get(JobId(id), 0, WITHIN).await.unwrap().job.ok_or("no job")?, |job| job.state() == state)
+        wanted(client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.ok_or("no job")?, |job| job.state() == state)
     };
-    wait_for(&format!("job {id} to be {state:?}"), WITHIN, has_state).await;
+    wait_for(&format!("job {id} to be {state:?}"), TIMEOUT, has_state).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,11 +51,11 @@ async fn calls_are_routed_split_and_merged() {
     let (client, mut plain) = (cluster.client(None), cluster.jobs("n1"));
     let mut ids = BTreeSet::new();
     for group in [4, 2, 3, 2, 4, 3, 3] {
-        let id = client.submit(job("own", group), WITHIN).await.unwrap().id;
+        let id = client.submit(job("own", group), TIMEOUT).await.unwrap().id;
         assert_eq!(group_of_job(id), GroupId(group));
         ids.insert(id);
     }
-    let bulk = client.submit_bulk(vec![job("own", 2), job("own", 3)], WITHIN).await;
+    let bulk = client.submit_bulk(vec![job("own", 2), job("own", 3)], TIMEOUT).await;
     assert!(matches!(bulk, Err(ClientError::Refused { code: Code::InvalidArgument, .. })), "{bulk:?}");
 
     let submit = |group, session| in_group(group, wire::SubmitRequest { job: Some(job("own", 3)), session });
@@ -68,17 +68,17 @@ async fn calls_are_routed_split_and_merged() {
         assert_eq!(plain.submit(submit(group, Some(wire::SessionCall { id, seq: 1 }))).await.unwrap_err().code(), code);
     }
 
-    let all = client.list(wire::ListRequest::default(), WITHIN).await.unwrap().jobs;
+    let all = client.list(wire::ListRequest::default(), TIMEOUT).await.unwrap().jobs;
     assert_eq!(BTreeSet::from_iter(all.iter().map(|job| job.id)), ids);
     assert!(all.is_sorted_by(|a, b| a.submitted_at_ms >= b.submitted_at_ms));
     let mut request = wire::ListRequest { limit: 3, ..Default::default() };
     for expected in all.chunks(3) {
-        let page = client.list(request.clone(), WITHIN).await.unwrap();
+        let page = client.list(request.clone(), TIMEOUT).await.unwrap();
         assert_eq!((&page.jobs[..], page.more), (expected, expected.len() == 3));
-        assert_eq!(cluster.client(None).list(request.clone(), WITHIN).await.unwrap(), page, "also for a new client");
+        assert_eq!(cluster.client(None).list(request.clone(), TIMEOUT).await.unwrap(), page, "also for a new client");
         request.before_id = page.next_before;
     }
-    assert_eq!(cluster.client(None).summarize(Default::default(), WITHIN).await.unwrap().jobs, 8);
+    assert_eq!(cluster.client(None).summarize(Default::default(), TIMEOUT).await.unwrap().jobs, 8);
 
     let (worker, handlers) = ("w".into(), vec!["own".into()]);
     let claim = wire::ClaimRequest { worker, handlers, max_jobs: 1, lease_ms: 60_000, ..Default::default() };
@@ -88,7 +88,7 @@ async fn calls_are_routed_split_and_merged() {
         acks.push(wire::Ack { lease: Some(wire::LeaseRef { job: job.id, token: job.token }), ..Default::default() });
     }
     acks.insert(0, wire::Ack { lease: ids.last().map(|&job| wire::LeaseRef { job, token: 1 }), ..Default::default() });
-    let settled = client.ack_all(acks, WITHIN).await.unwrap();
+    let settled = client.ack_all(acks, TIMEOUT).await.unwrap();
     assert_eq!(Vec::from_iter((0..9).filter(|place| !settled[*place].refused.is_empty())), [0]);
 }
 
@@ -102,7 +102,7 @@ async fn partitions_keep_keys_together_and_share_the_labels_of_a_worker() {
         let mut used = BTreeSet::new();
         for _ in 0..3 {
             let job = NewJob { key: key.into(), max_attempts: Some(1), ..hot.clone() };
-            let id = client.submit(job, WITHIN).await.unwrap().id;
+            let id = client.submit(job, TIMEOUT).await.unwrap().id;
             used.insert(group_of_job(id));
             ids.push(id);
         }
@@ -131,15 +131,15 @@ async fn partitions_keep_keys_together_and_share_the_labels_of_a_worker() {
 async fn a_job_waits_for_one_of_a_group_that_is_down_while_others_run() {
     let cluster = start(4, 1);
     let client = cluster.client(None);
-    let parent = client.submit(NewJob { events: vec!["go".into()], ..job("echo", 2) }, WITHIN).await.unwrap().id;
+    let parent = client.submit(NewJob { events: vec!["go".into()], ..job("echo", 2) }, TIMEOUT).await.unwrap().id;
     let statuses = cluster.all_statuses().await;
     let kill = |group: usize| kill_9(statuses.iter().filter(|s| s.groups[group - 1].voters == [s.node]).map(|s| s.pid));
     kill(2);
     let after = vec![wire::After { job: parent, ..Default::default() }];
-    let child = client.submit(NewJob { after, ..job("echo", 3) }, WITHIN).await.unwrap();
+    let child = client.submit(NewJob { after, ..job("echo", 3) }, TIMEOUT).await.unwrap();
     assert_eq!(child.state(), JobState::Blocked);
     kill(3);
-    until(&client, client.submit(job("echo", 4), WITHIN).await.unwrap().id, JobState::Completed).await;
+    until(&client, client.submit(job("echo", 4), TIMEOUT).await.unwrap().id, JobState::Completed).await;
     cluster.up();
     until(&client, child.id, JobState::Blocked).await;
     cluster.run("event go");

@@ -21,7 +21,7 @@ use tonic::{
 };
 
 use super::{
-    WITHIN,
+    TIMEOUT,
     terminal::{Terminal, console},
     users::{add_user, call, connect},
 };
@@ -114,7 +114,7 @@ async fn all_replies(channel: Channel, job: u64) -> String {
                 };
                 lines += &format!(
                     "{path} in group {group}: {:?}\n",
-                    tokio::time::timeout(WITHIN, reply).await.expect(&path)
+                    tokio::time::timeout(TIMEOUT, reply).await.expect(&path)
                 );
             }
         }
@@ -129,19 +129,19 @@ fn assert_lacks(text: &str, secrets: &[&str]) {
     }
 }
 
-fn read_files(folder: &Path) -> String {
-    fs::read_dir(folder).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect()
+fn read_files(directory: &Path) -> String {
+    fs::read_dir(directory).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect()
 }
 
 /// Records the console while it shows the keys. Returns nothing without tmux.
 fn record_keys(cluster: &Cluster) -> String {
     let Some(terminal) = Terminal::open("secrets", (120, 40)) else { return String::new() };
-    let folder = tempfile::tempdir().unwrap();
-    terminal.run(&format!("cd {}; {}", folder.path().display(), console(cluster, "")));
+    let directory = tempfile::tempdir().unwrap();
+    terminal.run(&format!("cd {}; {}", directory.path().display(), console(cluster, "")));
     terminal.until("a leader", |screen| screen.contains("leader"));
     terminal.keys(&["R", "9"]);
-    let text = block_for("recorded keys", WITHIN, || wanted(read_files(folder.path()), |text| text.contains(KEY)));
-    let file = fs::read_dir(&folder).unwrap().next().unwrap().unwrap();
+    let text = block_for("recorded keys", TIMEOUT, || wanted(read_files(directory.path()), |text| text.contains(KEY)));
+    let file = fs::read_dir(&directory).unwrap().next().unwrap().unwrap();
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     text
 }

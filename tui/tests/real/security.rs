@@ -13,7 +13,7 @@ use std::{
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use raftdeck_control::launch::certificates::{Authority, OWN_CLIENT};
+use raftdeck_control::launch::certificates::{CertificateAuthority, OWN_CLIENT};
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
     client::{Channel, Client, Credentials, never_sent},
@@ -36,7 +36,7 @@ use tonic_prost::ProstCodec;
 
 use super::users::add_user;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn log(cluster: &Cluster, node: &str) -> String {
@@ -45,10 +45,10 @@ fn log(cluster: &Cluster, node: &str) -> String {
 
 /// The credentials of a client with a role.
 fn client(cluster: &Cluster, role: Role) -> Credentials {
-    let folder = cluster.path("certs");
-    let authority = Authority::open(&folder).unwrap();
-    authority.sign_client(&cluster.file.cluster_id, role.as_str(), role, HOUR).unwrap();
-    Credentials::load(&Files::of_client(&folder, role.as_str()))
+    let directory = cluster.path("certs");
+    let ca = CertificateAuthority::open(&directory).unwrap();
+    ca.sign_client(&cluster.file.cluster_id, role.as_str(), role, HOUR).unwrap();
+    Credentials::load(&Files::of_client(&directory, role.as_str()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,18 +180,19 @@ async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log
     }
     // An authority that the nodes do not trust; the client trusts theirs, too.
     let other = tempfile::tempdir().unwrap();
-    let authority = Authority::create(other.path(), HOUR).unwrap();
-    authority.sign_client(id, "eve", Role::Admin, HOUR).unwrap();
-    let trusted = [other.path(), &certs].map(|folder: &Path| fs::read_to_string(folder.join(AUTHORITIES)).unwrap());
+    let ca = CertificateAuthority::create(other.path(), HOUR).unwrap();
+    ca.sign_client(id, "eve", Role::Admin, HOUR).unwrap();
+    let trusted =
+        [other.path(), &certs].map(|directory: &Path| fs::read_to_string(directory.join(AUTHORITIES)).unwrap());
     fs::write(other.path().join(AUTHORITIES), trusted.concat()).unwrap();
     for address in [&api, &peer] {
         status(&Credentials::load(&Files::of_client(other.path(), "eve")), address).await.unwrap_err();
     }
     // A certificate that expires.
-    let authority = Authority::open(&certs).unwrap();
-    authority.sign_client(id, "late", Role::Admin, Duration::from_secs(5)).unwrap();
+    let ca = CertificateAuthority::open(&certs).unwrap();
+    ca.sign_client(id, "late", Role::Admin, Duration::from_secs(5)).unwrap();
     let late = Credentials::load(&Files::of_client(&certs, "late"));
-    wait_for("the end of a certificate", WITHIN, async || {
+    wait_for("the end of a certificate", TIMEOUT, async || {
         let error = status(&late, &api).await.err().ok_or("it is accepted")?;
         wanted(log(&cluster, "n1"), |log| log.contains("certificate expired")).map(|_| error)
     })
@@ -204,7 +205,7 @@ async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log
     let hello = wire::PeerFrame { frame: Some(Frame::Hello(hello)) };
     let refused = PeerClient::new(n2.channel(&peer).unwrap()).exchange(tokio_stream::iter([hello])).await.unwrap_err();
     assert_eq!(refused.message(), "n2 says that it is n3");
-    authority.sign_client("elsewhere", "bob", Role::Admin, HOUR).unwrap();
+    ca.sign_client("elsewhere", "bob", Role::Admin, HOUR).unwrap();
     let error = status(&Credentials::load(&Files::of_client(&certs, "bob")), &api).await.unwrap_err();
     assert!(never_sent(&error), "a client talks to nodes of its cluster only: {error:?}");
 
@@ -279,7 +280,7 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
         let mut answers = answers.unwrap().into_inner();
         while answers.message().await.unwrap().is_some() {}
         let line = format!("{} ignores a message of {}: ", to.name, from.name);
-        wait_for("a line in the log", WITHIN, async || wanted(log(&cluster, &to.name), |log| log.contains(&line)))
+        wait_for("a line in the log", TIMEOUT, async || wanted(log(&cluster, &to.name), |log| log.contains(&line)))
             .await;
     }
     let key = |status: &wire::NodeStatus| (status.term, status.last, status.state_hash, status.boot_id.clone());
@@ -288,7 +289,7 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_authority_is_replaced_while_jobs_are_submitted() {
+async fn the_ca_is_replaced_while_jobs_are_submitted() {
     raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_tls(3);
     let stop = Arc::new(AtomicBool::new(false));
@@ -299,7 +300,7 @@ async fn the_authority_is_replaced_while_jobs_are_submitted() {
         async move {
             while !stop.load(Ordering::Relaxed) {
                 let job = NewJob { handler: "echo".into(), ..Default::default() };
-                client.submit(job, WITHIN).await.unwrap();
+                client.submit(job, TIMEOUT).await.unwrap();
             }
         }
     });
@@ -311,7 +312,7 @@ async fn the_authority_is_replaced_while_jobs_are_submitted() {
                 let news = log(&cluster, name).split_off(*length);
                 news.find(line).ok_or_else(|| news.into())
             };
-            let at = wait_for("the certificates to be read", WITHIN, said).await;
+            let at = wait_for("the certificates to be read", TIMEOUT, said).await;
             *length += at + line.len();
         }
     };

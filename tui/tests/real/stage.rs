@@ -7,7 +7,7 @@ use raftdeck_test_support::{
     wait::{block_for, wanted},
 };
 
-use super::terminal::{Terminal, WITHIN, console};
+use super::terminal::{TIMEOUT, Terminal, console};
 
 struct Stage {
     terminal: Terminal,
@@ -32,7 +32,7 @@ impl Stage {
     /// An election may need several terms of ten seconds each.
     #[track_caller]
     fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
-        block_for(what, 3 * WITHIN, || wanted(self.terminal.screen(), |screen| condition(screen)))
+        block_for(what, 3 * TIMEOUT, || wanted(self.terminal.screen(), |screen| condition(screen)))
     }
 
     #[track_caller]

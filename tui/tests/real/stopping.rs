@@ -12,7 +12,7 @@ use raftdeck_test_support::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::WITHIN;
+use super::TIMEOUT;
 
 /// The program of `gated` logs its pid, and ends when the file in its payload exists.
 fn with_drain(nodes: u16, drain_ms: u64, settings: &str) -> Cluster {
@@ -22,7 +22,7 @@ fn with_drain(nodes: u16, drain_ms: u64, settings: &str) -> Cluster {
 }
 
 async fn job(cluster: &Cluster, id: u64) -> wire::Job {
-    cluster.client(None).get(JobId(id), 0, WITHIN).await.unwrap().job.unwrap()
+    cluster.client(None).get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap()
 }
 
 /// Submits a job with one attempt, and returns its id and the pid of its program.
@@ -30,7 +30,7 @@ async fn begin_job(cluster: &Cluster) -> (u64, u32) {
     let id = cluster.run(&format!("submit gated {} --max-attempts 1", cluster.path("gate").display()));
     let id = id.trim().parse().unwrap();
     let pid = async || Ok(job(cluster, id).await.progress.ok_or("no log")?.log[0].parse::<u32>()?);
-    (id, wait_for("the program", WITHIN, pid).await)
+    (id, wait_for("the program", TIMEOUT, pid).await)
 }
 
 pub(super) fn terminate(pid: u32) {
@@ -97,12 +97,12 @@ async fn a_rolling_restart_under_load_costs_no_job_an_attempt() {
     let (client, mut count) = (cluster.client(None), 0);
     while !restarts.is_finished() {
         let job = NewJob { handler: "sleep".into(), payload: "20".into(), max_attempts: Some(1), ..NewJob::default() };
-        count += client.submit_bulk(vec![job; 4], WITHIN).await.unwrap().len() as u64;
+        count += client.submit_bulk(vec![job; 4], TIMEOUT).await.unwrap().len() as u64;
         tokio::time::sleep(Duration::from_millis(15)).await;
     }
     restarts.await.unwrap();
     let drained = async || wanted(cluster.wait_for_leader().await, |leader| leader.live_jobs == 0);
-    let queue = wait_for("all jobs", 3 * WITHIN, drained).await.queues.remove(0);
+    let queue = wait_for("all jobs", 3 * TIMEOUT, drained).await.queues.remove(0);
     assert_eq!((queue.completed, queue.discarded), (count, 0));
 }
 

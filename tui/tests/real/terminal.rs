@@ -13,7 +13,7 @@ use raftdeck_test_support::{
 };
 use rustix::process::Pid;
 
-pub(super) const WITHIN: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A terminal that runs a shell, and ends when this value is dropped.
 pub(super) struct Terminal {
@@ -59,7 +59,7 @@ impl Terminal {
 
     #[track_caller]
     pub(super) fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
-        block_for(what, WITHIN, || wanted(self.screen(), |screen| condition(screen)))
+        block_for(what, TIMEOUT, || wanted(self.screen(), |screen| condition(screen)))
     }
 
     pub(super) fn keys(&self, keys: &[&str]) {
@@ -73,11 +73,11 @@ impl Terminal {
     }
 
     /// The terminal settings that `stty` prints.
-    pub(super) fn settings(&self, folder: &Path) -> String {
-        let file = folder.join("stty");
+    pub(super) fn settings(&self, directory: &Path) -> String {
+        let file = directory.join("stty");
         let _ = fs::remove_file(&file);
         self.run(&format!("stty -g > {0}.new && mv {0}.new {0}", file.display()));
-        block_for("the shell to run stty", WITHIN, || fs::read_to_string(&file).map_err(|_| self.screen().into()))
+        block_for("the shell to run stty", TIMEOUT, || fs::read_to_string(&file).map_err(|_| self.screen().into()))
     }
 
     /// The process that runs in the shell.
@@ -96,8 +96,8 @@ impl Drop for Terminal {
 }
 
 pub(super) fn console(cluster: &Cluster, more: &str) -> String {
-    let program = env!("CARGO_BIN_EXE_raftdeck");
-    format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {program} --dir {} {more}", cluster.path("").display())
+    let binary = env!("CARGO_BIN_EXE_raftdeck");
+    format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {binary} --dir {} {more}", cluster.path("").display())
 }
 
 impl Terminal {

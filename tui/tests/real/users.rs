@@ -159,10 +159,10 @@ async fn the_streams_of_a_user_are_limited_and_end_when_it_is_disabled() {
     );
     observe(&alice).await.unwrap();
     drop(streams);
-    let within = Duration::from_secs(30);
-    let mut stream = wait_for("a free place", within, async || Ok(observe(&eve).await?)).await.into_inner();
+    let timeout = Duration::from_secs(30);
+    let mut stream = wait_for("a free place", timeout, async || Ok(observe(&eve).await?)).await.into_inner();
     cluster.call(&["user", "disable", "eve", "--json"]).json();
-    let ended = tokio::time::timeout(within, async { while let Ok(Some(_)) = stream.message().await {} });
+    let ended = tokio::time::timeout(timeout, async { while let Ok(Some(_)) = stream.message().await {} });
     ended.await.expect("the end of the stream");
     assert_eq!(observe(&eve).await.unwrap_err().code(), Code::Unauthenticated);
 }

@@ -10,8 +10,8 @@ use raftdeck_shared::{
     wire::{EventRequest, OpenSessionRequest},
 };
 use raftdeck_test_support::{
-    cluster::{CallOutput, Cluster, node_program},
-    wait::WITHIN,
+    cluster::{CallOutput, Cluster, node_binary},
+    wait::TIMEOUT,
 };
 
 #[track_caller]
@@ -21,7 +21,7 @@ fn assert_warns(output: &CallOutput, warning: &str) {
 }
 
 fn check(cluster: &Cluster, options: &[&str]) -> CallOutput {
-    let mut check = Command::new(node_program());
+    let mut check = Command::new(node_binary());
     check.arg("check").arg(cluster.path("cluster.toml")).args(options);
     CallOutput::of(&check.output().unwrap())
 }
@@ -55,16 +55,16 @@ fn a_question_mark_in_any_field_of_a_cron_expression_is_a_star() {
 }
 
 #[test]
-fn hidden_files_of_a_folder_are_named_or_submitted() {
+fn hidden_files_of_a_directory_are_named_or_submitted() {
     let cluster = Cluster::start(1, "");
-    let folder = cluster.path("in");
-    fs::create_dir_all(folder.join(".git")).unwrap();
-    fs::write(folder.join(".a"), "a").unwrap();
-    let bulk = ["submit", "echo", "--bulk", folder.to_str().unwrap()];
+    let directory = cluster.path("in");
+    fs::create_dir_all(directory.join(".git")).unwrap();
+    fs::write(directory.join(".a"), "a").unwrap();
+    let bulk = ["submit", "echo", "--bulk", directory.to_str().unwrap()];
     let nothing = cluster.call(&bulk);
     assert!(nothing.code == 1 && nothing.err.contains("--hidden"), "{nothing:?}");
 
-    fs::write(folder.join("b"), "b").unwrap();
+    fs::write(directory.join("b"), "b").unwrap();
     let visible = cluster.call(&bulk);
     assert_warns(&visible, "skipped 1 hidden file");
     assert_eq!(visible.out.lines().count(), 1);
@@ -107,7 +107,7 @@ async fn a_setting_refuses_sessions_without_a_group_but_not_those_of_todays_libr
     assert_eq!(refusal.metadata().get(GROUPS_HEADER).unwrap(), "3");
     cluster.run("submit echo --after-event go");
     let event = EventRequest { name: "go".into(), ..EventRequest::default() };
-    assert_eq!(cluster.client(None).call(event, WITHIN).await.unwrap().waiting, 1);
+    assert_eq!(cluster.client(None).call(event, TIMEOUT).await.unwrap().waiting, 1);
 }
 
 #[test]

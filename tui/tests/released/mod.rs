@@ -22,11 +22,11 @@ mod library {
     include!("0.5.0/library.rs");
 }
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 
 /// Returns the file with this name of each release that has one.
 fn files(name: &str) -> Vec<PathBuf> {
-    let files = fs::read_dir(FOLDER).unwrap().map(|release| release.unwrap().path().join(name));
+    let files = fs::read_dir(DIRECTORY).unwrap().map(|release| release.unwrap().path().join(name));
     let files: BTreeSet<_> = files.filter(|file| file.exists()).collect();
     assert!(!files.is_empty(), "no release has {name}");
     files.into_iter().collect()
@@ -36,7 +36,7 @@ fn files(name: &str) -> Vec<PathBuf> {
 fn assert_kept(list: &str, today: &BTreeSet<String>) {
     if let Some(version) = env::var_os("RAFTDECK_RECORD_RELEASE") {
         let text: String = today.iter().map(|line| format!("{line}\n")).collect();
-        fs::write(Path::new(FOLDER).join(version).join(list), text).unwrap();
+        fs::write(Path::new(DIRECTORY).join(version).join(list), text).unwrap();
     }
     for file in files(list) {
         let released = fs::read_to_string(&file).unwrap();

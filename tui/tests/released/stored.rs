@@ -19,7 +19,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::{Cluster, timing},
-    wait::{WITHIN, wait_for, wanted},
+    wait::{TIMEOUT, wait_for, wanted},
 };
 use serde_json::Value;
 
@@ -100,10 +100,10 @@ async fn assert_backlog_is_whole(cluster: &Cluster) {
     let addresses = cluster.file.nodes.iter().map(|node| node.api.to_string());
     let client = Client::with_credentials(cluster.credentials(), addresses).unwrap();
     let backlog = ListRequest { queue: "backlog".into(), limit: 1000, ..ListRequest::default() };
-    let listed = client.list(backlog, WITHIN).await.unwrap().jobs;
+    let listed = client.list(backlog, TIMEOUT).await.unwrap().jobs;
     assert_eq!(listed.len(), 400);
     for (number, listed) in listed.iter().rev().enumerate() {
-        let job = client.get(JobId(listed.id), 0, WITHIN).await.unwrap().job.unwrap();
+        let job = client.get(JobId(listed.id), 0, TIMEOUT).await.unwrap().job.unwrap();
         assert!(job.payload == backlog_payload(number), "the payload of job {}", job.id);
     }
     let found = cluster.call(&["keys", "get", "long/", "--prefix", "--json"]).json();
@@ -213,7 +213,7 @@ async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_fil
     cluster.run("down");
     set(&cluster, "keep_finished = 5", "keep_finished = 5\nkeep_finished_per = 'cluster'");
     cluster.up();
-    wait_for("the deletion of the oldest job", WITHIN, async || wanted(finished(), |count| *count == 5)).await;
+    wait_for("the deletion of the oldest job", TIMEOUT, async || wanted(finished(), |count| *count == 5)).await;
 }
 
 #[tokio::test]
@@ -243,7 +243,7 @@ fn a_backup_of_0_2_0_with_users_loses_its_tls_only_on_request() {
 /// Sends a request such as `GET /health`, and returns the reply.
 fn http(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(WITHIN)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     // A body that is no JSON: the route answers at once, and nothing changes.
     write!(stream, "{request} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 1\r\n\r\n?").unwrap();
     let mut reply = String::new();

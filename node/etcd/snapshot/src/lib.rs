@@ -18,7 +18,7 @@ use raftdeck_keys::{Contents, KeyValue, LeaseId};
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use self::{
-    SnapshotError::Damaged,
+    SnapshotError::Corrupt,
     bolt::read::{File, Row},
 };
 
@@ -40,7 +40,7 @@ pub enum SnapshotError {
     #[error("it ends without a checksum: it is truncated, or was not made by `etcdctl snapshot save`")]
     NoChecksum,
     #[error("it is a damaged snapshot of etcd: {0}")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
 }
 
 #[derive(Message)]
@@ -91,7 +91,7 @@ pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
     }
     let checksum = snapshot.split_off(snapshot.len() - SHA256_OUTPUT_LEN);
     if checksum != digest(&SHA256, &snapshot).as_ref() {
-        return Err(Damaged("it does not match its checksum"));
+        return Err(Corrupt("it does not match its checksum"));
     }
     let mut file = File::open(snapshot)?;
     let (changes, meta) = file.bucket("key")?.zip(file.bucket("meta")?).ok_or(SnapshotError::Foreign)?;
@@ -127,7 +127,7 @@ pub fn write(Contents { compacted, changes, leases, auth, revision: _ }: Content
 }
 
 fn decode<T: Message + Default>(value: Bytes) -> Result<T, SnapshotError> {
-    T::decode(value).map_err(|_| Damaged("a record cannot be read"))
+    T::decode(value).map_err(|_| Corrupt("a record cannot be read"))
 }
 
 fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
@@ -135,18 +135,18 @@ fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
     let revision = position.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
     revision
         .filter(|revision| is_position && (0..NUMBER_MAX).contains(revision))
-        .ok_or(Damaged("a revision is out of range"))
+        .ok_or(Corrupt("a revision is out of range"))
 }
 
 fn change((position, value): Row) -> Result<KeyValue, SnapshotError> {
     let (revision, StoredKey { key, created, modified, version, value, lease }) =
         (revision(&position)?, decode(value)?);
     match &position[17..] {
-        _ if key.is_empty() || revision == 0 => Err(Damaged("a change has no key or no revision")),
+        _ if key.is_empty() || revision == 0 => Err(Corrupt("a change has no key or no revision")),
         b"t" => Ok(KeyValue { key, modified: revision, ..KeyValue::default() }),
         [] if modified == revision && (1..=modified).contains(&created) && (1..NUMBER_MAX).contains(&version) => {
             Ok(KeyValue { key, value, absent_bytes: 0, created, modified, version, lease: LeaseId(lease) })
         }
-        _ => Err(Damaged("a key contradicts its revision")),
+        _ => Err(Corrupt("a key contradicts its revision")),
     }
 }

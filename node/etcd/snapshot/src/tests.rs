@@ -46,7 +46,7 @@ fn what_is_written_is_read_again() {
 }
 
 #[test]
-fn a_damaged_or_unknown_file_is_refused() {
+fn a_corrupt_or_unknown_file_is_refused() {
     let (whole, mut other) = (sample(), bolt::write::file(vec![("other", Vec::new())]));
     let mut flipped = whole.clone();
     flipped[20_000] ^= 1;
@@ -54,11 +54,11 @@ fn a_damaged_or_unknown_file_is_refused() {
     let [cut, unsealed] = [1000, SHA256_OUTPUT_LEN].map(|lost| whole[..whole.len() - lost].to_vec());
     let errors = [flipped, cut, unsealed, other, b"text".into()].map(|file| read(file.into()).unwrap_err());
     use SnapshotError::*;
-    assert_eq!(errors, [Damaged("it does not match its checksum"), NoChecksum, NoChecksum, Foreign, Foreign]);
+    assert_eq!(errors, [Corrupt("it does not match its checksum"), NoChecksum, NoChecksum, Foreign, Foreign]);
 }
 
 #[test]
-fn no_damage_under_a_right_checksum_panics() {
+fn no_corruption_under_a_right_checksum_panics() {
     let whole = sample();
     // Most of the structure is at the start of a page.
     let edits = vec((0..17_usize, 0..200_usize, any::<u8>()), 1..6);

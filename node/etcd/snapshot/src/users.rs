@@ -11,7 +11,7 @@ use raftdeck_keys::{Access, Auth, Password, Span, User};
 use raftdeck_types::ordered::Collect as _;
 
 use crate::{
-    SnapshotError::{self, Damaged},
+    SnapshotError::{self, Corrupt},
     bolt::{read::File, write::Row},
     decode,
 };
@@ -99,7 +99,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
         let user: StoredUser = decode(value)?;
         let has_password = !user.password.is_empty() && !user.options.is_some_and(|options| options.no_password);
         let password = has_password
-            .then(|| password(&user.password).ok_or(Damaged("a password is no hash of bcrypt")))
+            .then(|| password(&user.password).ok_or(Corrupt("a password is no hash of bcrypt")))
             .transpose()?;
         auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect_set() });
     }
@@ -110,13 +110,13 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
             let access = *usize::try_from(access)
                 .ok()
                 .and_then(|access| ACCESSES.get(access))
-                .ok_or(Damaged("a permission is unknown"))?;
+                .ok_or(Corrupt("a permission is unknown"))?;
             // etcd may have a range twice, and then grants both.
             let known = role.entry(Span { key, end }).or_insert(access);
             *known = if *known == access { access } else { Access::ReadWrite };
         }
     }
-    if auth.lacks_root() { Err(Damaged("authentication is enabled, and there is no root")) } else { Ok(auth) }
+    if auth.lacks_root() { Err(Corrupt("authentication is enabled, and there is no root")) } else { Ok(auth) }
 }
 
 pub(crate) fn buckets(Auth { is_enabled, revision, users, roles }: Auth) -> [(&'static str, Vec<Row>); 3] {

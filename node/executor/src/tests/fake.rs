@@ -161,7 +161,7 @@ impl Script {
 /// A running executor and its cluster.
 pub(super) struct Fixture {
     /// Working directory of the programs.
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
     fake: FakeNode<Script>,
     request: mpsc::UnboundedReceiver<Request>,
     executing: Arc<AtomicU64>,
@@ -193,8 +193,8 @@ impl Fixture {
         let client = Arc::new(Client::new([fake.api.to_string()]).unwrap());
         let executing = Arc::new(AtomicU64::new(0));
         let (shutdown, asked) = watch::channel(false);
-        let folder = tempfile::tempdir().unwrap();
-        let scratch = folder.path().join("work");
+        let directory = tempfile::tempdir().unwrap();
+        let scratch = directory.path().join("work");
         let executor = crate::Executor {
             name: "n1".into(),
             labels: BTreeMap::new(),
@@ -210,7 +210,7 @@ impl Fixture {
         let unavailable = executor.unavailable.subscribe();
         let run = tokio::spawn(async move { executor.run(asked).await.unwrap() });
         Fixture {
-            _folder: folder,
+            _directory: directory,
             fake,
             request,
             executing,

@@ -10,7 +10,7 @@ use raftdeck_shared::{
     cluster::{ExecutorSettings, Handler, HandlerLimits},
     wire,
 };
-use raftdeck_test_support::wait::{WITHIN, wait_for, wanted};
+use raftdeck_test_support::wait::{TIMEOUT, wait_for, wanted};
 use tokio::time::{self, Instant};
 use tonic::Code;
 
@@ -144,8 +144,8 @@ async fn a_failed_program_is_described_in_one_line() {
 
 #[tokio::test]
 async fn a_job_whose_program_has_vanished_is_given_back_and_no_other_is_claimed() {
-    let folder = tempfile::tempdir().unwrap();
-    let program = folder.path().join("program");
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("program");
     std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
     let handlers = [("it", command(&[program.to_str().unwrap()])), ("missing", command(&["no-such-program"]))];
     let mut cluster = Fixture::start(handlers, settings(1, 10_000)).await;
@@ -183,9 +183,9 @@ async fn background_processes_end_with_their_program() {
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "needs setsid")]
 async fn a_process_that_left_the_group_does_not_delay_the_result() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // The script ends after its child has left the process group. The child holds the output open until this test has ended.
-    let child = format!("echo > left; while [ -d {} ]; do sleep 0.2; done", folder.path().display());
+    let child = format!("echo > left; while [ -d {} ]; do sleep 0.2; done", directory.path().display());
     let script = format!(r#"mkfifo left; setsid sh -c "{child}" & read -r _ < left; echo done"#);
     assert_eq!(result(run_one(shell(&script), b"").await), "done\n");
 }
@@ -220,7 +220,7 @@ async fn a_lease_that_cannot_be_renewed_stops_its_job_before_the_deadline() {
     let mut cluster = Fixture::start([], settings(1, 1000 * lease.as_secs())).await;
     cluster.renew_with(Renewing::Silence);
     cluster.give("sleep", b"600000", |_| {});
-    wait_for("the job to run", WITHIN, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
+    wait_for("the job to run", TIMEOUT, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
     time::sleep(lease / 2).await;
     assert_eq!(cluster.executing(), 1);
     time::sleep(lease / 2 - Duration::from_millis(500)).await;
@@ -375,7 +375,7 @@ async fn a_node_stops_in_time_although_the_cluster_does_not_answer() {
     cluster.give("echo", b"", |_| {});
     cluster.settled().await;
     cluster.give("sleep", b"60000", |_| {});
-    wait_for("a running job", WITHIN, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
+    wait_for("a running job", TIMEOUT, async || wanted(cluster.executing(), |jobs| *jobs == 1)).await;
     let start = Instant::now();
     cluster.stop();
     cluster.stopped().await;
@@ -437,7 +437,10 @@ async fn a_program_runs_as_its_own_user_or_not_at_all() {
     if rustix::process::getuid().is_root() {
         assert_eq!(result(run_one(of_user("nobody"), b"").await), "nobody\n");
     } else {
-        assert!(crate::lack(&of_user("root")).unwrap().contains("needs root"));
+        assert!(crate::missing_requirement(&of_user("root")).unwrap().contains("needs root"));
     }
-    assert_eq!(crate::lack(&of_user("nob")).unwrap(), "user \"nob\": expected a name of /etc/passwd, or UID:GID");
+    assert_eq!(
+        crate::missing_requirement(&of_user("nob")).unwrap(),
+        "user \"nob\": expected a name of /etc/passwd, or UID:GID"
+    );
 }

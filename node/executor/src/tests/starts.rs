@@ -11,31 +11,31 @@ fn script(path: &Path, text: &str) -> Handler {
 }
 
 /// A script whose interpreter is a script with a missing interpreter. No check looks that far.
-fn unstartable(folder: &Path) -> Handler {
-    script(&folder.join("inner"), &format!("#!{}/sh\necho ran", folder.display()));
-    let handler = script(&folder.join("outer"), &format!("#!{}/inner\n", folder.display()));
-    assert_eq!(crate::lack(&handler), None);
+fn unstartable(directory: &Path) -> Handler {
+    script(&directory.join("inner"), &format!("#!{}/sh\necho ran", directory.display()));
+    let handler = script(&directory.join("outer"), &format!("#!{}/inner\n", directory.display()));
+    assert_eq!(crate::missing_requirement(&handler), None);
     handler
 }
 
 #[test]
 fn a_missing_interpreter_is_found_before_any_job() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (text, why) in [
         ("#!/no/venv/python\n", "/no/venv/python does not exist"),
         ("#!/usr/bin/env no-python\n", "\"no-python\" is not in PATH"),
         ("#!/bin/sh\r\n", "/bin/sh\\r does not exist"),
     ] {
-        let lack = crate::lack(&script(&folder.path().join("script"), text)).unwrap();
-        assert!(lack.contains(why), "{lack}");
+        let missing_requirement = crate::missing_requirement(&script(&directory.path().join("script"), text)).unwrap();
+        assert!(missing_requirement.contains(why), "{missing_requirement}");
     }
 }
 
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "an interpreter cannot be a script")]
 async fn a_failed_start_returns_the_job_and_suspends_the_handler_until_it_works() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Fixture::start([("it", unstartable(folder.path()))], settings(1, 10_000)).await;
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Fixture::start([("it", unstartable(directory.path()))], settings(1, 10_000)).await;
     cluster.give("it", b"", |_| {});
     assert!(matches!(cluster.settled().await, Request::Release(_)));
     while cluster.claim().await.handlers.contains(&"it".into()) {}
@@ -44,18 +44,18 @@ async fn a_failed_start_returns_the_job_and_suspends_the_handler_until_it_works(
     time::resume();
     assert!(cluster.unavailable.borrow()["it"].starts_with("its last start failed"));
 
-    std::os::unix::fs::symlink("/bin/sh", folder.path().join("sh")).unwrap();
+    std::os::unix::fs::symlink("/bin/sh", directory.path().join("sh")).unwrap();
     cluster.give("it", b"", |_| {});
     assert_eq!(result(cluster.settled().await), "ran\n");
-    wait_for("no problem", WITHIN, async || wanted(cluster.unavailable.borrow().len(), |count| *count == 0)).await;
+    wait_for("no problem", TIMEOUT, async || wanted(cluster.unavailable.borrow().len(), |count| *count == 0)).await;
 }
 
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "needs prlimit")]
 async fn with_limits_a_failed_start_is_distinguished_from_a_failed_script() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let limits = HandlerLimits { open_files: 20.try_into().ok(), ..HandlerLimits::default() };
-    assert!(matches!(run_one(Handler { limits, ..unstartable(folder.path()) }, b"").await, Request::Release(_)));
+    assert!(matches!(run_one(Handler { limits, ..unstartable(directory.path()) }, b"").await, Request::Release(_)));
     let failed = failure(run_one(Handler { limits, ..shell("prlimit -- /no/program") }, b"").await);
     assert!(failed.error.starts_with("exit 127"), "{failed:?}");
     let echoed = failure(run_one(Handler { limits, ..shell("cat >&2; exit 1") }, b"raftdeck-prlimit: x\n").await);
@@ -72,16 +72,16 @@ async fn a_job_that_no_machine_can_start_fails() {
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "needs ldd")]
 async fn a_missing_library_costs_an_attempt_only_if_a_child_lacks_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let broken = folder.path().join("sh");
+    let directory = tempfile::tempdir().unwrap();
+    let broken = directory.path().join("sh");
     let mut bytes = fs::read("/bin/sh").unwrap();
     let name = bytes.windows(7).position(|name| name == b"libc.so").unwrap();
     bytes[name + 3] = b'X';
     let program = script(&broken, "");
     fs::write(&broken, bytes).unwrap();
-    for handler in [program, script(&folder.path().join("script"), &format!("#!{}\n", broken.display()))] {
+    for handler in [program, script(&directory.path().join("script"), &format!("#!{}\n", broken.display()))] {
         assert!(matches!(run_one(handler, b"").await, Request::Release(_)));
     }
-    let failed = failure(run_one(shell(&format!("PATH={} sh", folder.path().display())), b"").await);
+    let failed = failure(run_one(shell(&format!("PATH={} sh", directory.path().display())), b"").await);
     assert!(failed.error.starts_with("exit 127: sh: error while loading"), "{failed:?}");
 }

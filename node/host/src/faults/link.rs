@@ -89,16 +89,19 @@ mod tests {
             reorder_ppm: 500_000,
             ..Default::default()
         };
-        let (mut doubles, mut held, mut least, mut most) = (0, 0, Duration::MAX, Duration::ZERO);
+        let (mut doubles, mut held, mut minimum, mut maximum) = (0, 0, Duration::MAX, Duration::ZERO);
         for fate in fates(&link) {
             let Fate::Passes { delay, held_back, doubled } = fate else { panic!("nothing is lost here") };
-            (least, most) = (least.min(delay), most.max(delay));
+            (minimum, maximum) = (minimum.min(delay), maximum.max(delay));
             assert!(held_back <= HELD_BACK_MAX + Duration::from_micros(1));
             doubles += u32::from(doubled);
             held += u32::from(held_back > Duration::ZERO);
         }
         let ms = Duration::from_millis;
-        assert!(least >= ms(50) && least < ms(51) && most <= ms(60) && most > ms(59), "{least:?} to {most:?}");
+        assert!(
+            minimum >= ms(50) && minimum < ms(51) && maximum <= ms(60) && maximum > ms(59),
+            "{minimum:?} to {maximum:?}"
+        );
         assert!((4_700..5_300).contains(&doubles) && (4_700..5_300).contains(&held), "{doubles} {held}");
     }
 }

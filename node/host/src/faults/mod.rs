@@ -3,7 +3,7 @@
 //! This is the register of active faults. The transport, the driver and the log writer ask it what a fault does to them
 //! (`effects`); `link` decides what happens to each message on a faulty link.
 //!
-//! Laws:
+//! Invariants:
 //! - nothing is injected unless the node was started with faults enabled;
 //! - the node itself ends a fault when its time is over, whether or not its client is still there;
 //! - healing a fault that does not exist is no error. Injecting the same fault again gives it a new end; another fault of

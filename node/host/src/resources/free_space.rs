@@ -45,7 +45,7 @@ const LIMIT_BYTES_MAX: u64 = 1000 * MB;
 /// The free space of a node's disk.
 #[derive(Debug)]
 pub struct FreeSpace {
-    folder: PathBuf,
+    directory: PathBuf,
     settings: DiskSettings,
     faults: Arc<Faults>,
     observer: Arc<Observer>,
@@ -57,9 +57,9 @@ pub struct FreeSpace {
 impl FreeSpace {
     /// Measures the disk that has this data directory.
     #[must_use]
-    pub fn new(folder: &Path, settings: DiskSettings, faults: Arc<Faults>, observer: Arc<Observer>) -> FreeSpace {
-        let (folder, measured, has_no_reserve) = (folder.to_owned(), Mutex::default(), AtomicBool::new(false));
-        let space = FreeSpace { folder, settings, faults, observer, measured, has_no_reserve };
+    pub fn new(directory: &Path, settings: DiskSettings, faults: Arc<Faults>, observer: Arc<Observer>) -> FreeSpace {
+        let (directory, measured, has_no_reserve) = (directory.to_owned(), Mutex::default(), AtomicBool::new(false));
+        let space = FreeSpace { directory, settings, faults, observer, measured, has_no_reserve };
         space.measure();
         space
     }
@@ -98,7 +98,7 @@ impl FreeSpace {
     /// May block.
     pub fn measure(&self) {
         // The node ends for another reason if its directory is gone.
-        let Ok(disk) = statvfs(&self.folder) else { return };
+        let Ok(disk) = statvfs(&self.directory) else { return };
         let default = || (disk.f_blocks * disk.f_frsize / 100 * LIMIT_PERCENT).clamp(LIMIT_BYTES_MIN, LIMIT_BYTES_MAX);
         let limit_bytes = self.settings.free_min_mb.map_or_else(default, |mb| mb.saturating_mul(MB));
         let free_bytes = if self.faults.hides_free_space() { 0 } else { disk.f_bavail * disk.f_frsize };
@@ -116,7 +116,7 @@ impl FreeSpace {
     }
 
     fn keep_reserve(&self) {
-        let path = self.folder.join(RESERVE);
+        let path = self.directory.join(RESERVE);
         let has_room = self.now().free_bytes >= self.now().limit_bytes.saturating_add(RESERVE_BYTES);
         if !has_room || self.has_no_reserve.load(Ordering::Relaxed) || path.exists() {
             return;
@@ -140,14 +140,14 @@ fn make_reserve(path: &Path) -> io::Result<()> {
 
 /// Whether the disk is full and the reserve would free some of it.
 #[must_use]
-pub fn can_release_reserve(folder: &Path) -> bool {
-    let is_full = statvfs(folder).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < RESERVE_BYTES);
-    is_full && folder.join(RESERVE).exists()
+pub fn can_release_reserve(directory: &Path) -> bool {
+    let is_full = statvfs(directory).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < RESERVE_BYTES);
+    is_full && directory.join(RESERVE).exists()
 }
 
 /// Removes the reserve if the disk is full, before any other file is opened.
-pub fn release_reserve(folder: &Path) {
-    if can_release_reserve(folder) && fs::remove_file(folder.join(RESERVE)).is_ok() {
+pub fn release_reserve(directory: &Path) {
+    if can_release_reserve(directory) && fs::remove_file(directory.join(RESERVE)).is_ok() {
         warn!("the disk is full: released the reserve of {} MB", RESERVE_BYTES / MB);
     }
 }

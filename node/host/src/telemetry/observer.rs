@@ -82,7 +82,7 @@ impl Kept {
                 | Observation::TransferEnded { .. }
                 | Observation::SnapshotInstalled { .. }
                 | Observation::Damaged { .. }
-                | Observation::Refilled { .. } => true,
+                | Observation::Resynced { .. } => true,
                 _ => false,
             },
         }

@@ -4,7 +4,7 @@
 //! running jobs continue and are settled as usual: so it is safe to pause first and to look then. It lasts until the queue
 //! is resumed; a queue that never had a job can be paused as well, before the first one arrives.
 //!
-//! Law: choosing jobs for a claim, asking whether there are any, and counting them all pass over the same queues, those that
+//! Invariant: choosing jobs for a claim, asking whether there are any, and counting them all pass over the same queues, those that
 //! [`Jobs::is_open`](crate::state::Jobs) leaves out. Would they disagree, a long poll would be proposed again and again for a job that it never gets.
 
 use raftdeck_machine::{Map, Table, Tracked, digest, footprint};

@@ -88,9 +88,9 @@ impl WaitingClaims {
             return jobs.ready.routes.iter().map(|(route, _)| route.as_str()).collect();
         }
         let of_handlers = self.by_handler.keys().flat_map(|handler| jobs.ready.routes_from(handler));
-        let most = self.by_handler.len() + self.claims.len();
-        let mut of_handlers = Vec::from_iter(of_handlers.take(most + 1));
-        if of_handlers.len() > most {
+        let maximum = self.by_handler.len() + self.claims.len();
+        let mut of_handlers = Vec::from_iter(of_handlers.take(maximum + 1));
+        if of_handlers.len() > maximum {
             // There are more sets of labels than claims.
             let claims = self.claims.values().filter(|(claim, _)| claim.queues.is_empty());
             of_handlers =

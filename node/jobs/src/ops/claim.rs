@@ -211,11 +211,11 @@ impl Jobs {
         ids.iter().filter_map(|id| claimed(self, self.live.unpacked(*id)?, token)).collect()
     }
 
-    /// The next jobs like this one whose payloads are absent, with the sizes of those. Looks at `most` jobs.
-    pub fn next_absent(&self, like: &ClaimedJob, most: usize) -> impl Iterator<Item = (JobId, usize)> {
+    /// The next jobs like this one whose payloads are absent, with the sizes of those. Looks at `maximum` jobs.
+    pub fn next_absent(&self, like: &ClaimedJob, maximum: usize) -> impl Iterator<Item = (JobId, usize)> {
         let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
         let lane = self.ready.lane(&route, &like.queue);
-        let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(most).map(|place| self.live.of(place.id));
+        let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(maximum).map(|place| self.live.of(place.id));
         jobs.filter(|job| job.absent_bytes > 0).map(|job| (job.id, job.payload_bytes()))
     }
 }

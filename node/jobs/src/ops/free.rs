@@ -43,16 +43,19 @@ impl JobOp for Free {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Freed {
-        let most = jobs.moves_left(0) as usize;
+        let maximum = jobs.moves_left(0) as usize;
         match &self.from {
             FreeCursor::IdempotencyKeys => {
                 self.forget_idle_handlers(jobs, at);
-                let keys = jobs.keys.drop_of(&self.user, most, &mut jobs.ledger);
-                let next = if keys == most { self.from.clone() } else { FreeCursor::UniqueKeysAfter(Name::default()) };
+                let keys = jobs.keys.drop_of(&self.user, maximum, &mut jobs.ledger);
+                let next =
+                    if keys == maximum { self.from.clone() } else { FreeCursor::UniqueKeysAfter(Name::default()) };
                 Freed { keys: keys as u64, jobs: 0, next: Some(next) }
             }
-            FreeCursor::UniqueKeysAfter(after) => self.free_periods(jobs, after, most),
-            FreeCursor::JobsBefore(before) if self.terminates_jobs => self.terminate(jobs, *before, most, at, events),
+            FreeCursor::UniqueKeysAfter(after) => self.free_periods(jobs, after, maximum),
+            FreeCursor::JobsBefore(before) if self.terminates_jobs => {
+                self.terminate(jobs, *before, maximum, at, events)
+            }
             FreeCursor::JobsBefore(_) => Freed::default(),
         }
     }
@@ -75,8 +78,8 @@ impl Free {
         }
     }
 
-    fn free_periods(&self, jobs: &mut Jobs, after: &Name, most: usize) -> Freed {
-        let mut seen = Vec::from_iter(jobs.uniques.periods.after(after).take(most).map(|(key, _)| key.clone()));
+    fn free_periods(&self, jobs: &mut Jobs, after: &Name, maximum: usize) -> Freed {
+        let mut seen = Vec::from_iter(jobs.uniques.periods.after(after).take(maximum).map(|(key, _)| key.clone()));
         let mut keys = 0;
         for key in &seen {
             if jobs.ledger.payer(Holding::UniqueKeys, key) == Some(&self.user) {
@@ -91,10 +94,10 @@ impl Free {
         Freed { keys, jobs: 0, next }
     }
 
-    fn terminate(&self, jobs: &mut Jobs, before: JobId, most: usize, at: At, events: &mut Vec<JobEvent>) -> Freed {
+    fn terminate(&self, jobs: &mut Jobs, before: JobId, maximum: usize, at: At, events: &mut Vec<JobEvent>) -> Freed {
         let mut own = Vec::new();
         let mut last = None;
-        for job in jobs.live.before(before).take(most) {
+        for job in jobs.live.before(before).take(maximum) {
             last = Some(job.id);
             if job.options.owner() == Some(&self.user) {
                 own.push(job.id);

@@ -117,7 +117,7 @@ mod tests {
         }
         let changes = log.machine.take_changes();
         log.machine.persisted(&changes);
-        log.machine.leave_to_disk(&changes, 0);
+        log.machine.evict(&changes, 0);
         assert_eq!(log.wait(5).tick(), 16);
         let changes = log.machine.take_changes();
         assert_eq!(log.jobs().next_due_ms(), None);

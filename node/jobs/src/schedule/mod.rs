@@ -5,7 +5,7 @@
 //! [`LATE_MS_MAX`] late is only late: electing a leader takes less. After a longer interruption it counts as missed, and the
 //! schedule says what to make up ([`CatchUp`]).
 //!
-//! # Laws
+//! # Invariants
 //!
 //! - A time of a schedule is in its history at most once, with the job that it submitted or the reason why there is none.
 //! - The rules of time zones are part of the log (`zone.rs`), so the next time of a schedule is the same on every node.

@@ -142,11 +142,11 @@ impl Jobs {
         self.blocked.waiting_for(&event, self.next_id).count()
     }
 
-    /// Lets signals reach at most `most` jobs. Returns how many it were.
-    pub(crate) fn spread_signals(&mut self, most: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
+    /// Lets signals reach at most `maximum` jobs. Returns how many it were.
+    pub(crate) fn spread_signals(&mut self, maximum: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
         let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
         let mut last = Name::default();
-        while moved < most
+        while moved < maximum
             && self.tick_has_room()
             && let Some((key, signal)) = self.blocked.next_signal(&last)
         {

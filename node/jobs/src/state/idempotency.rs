@@ -20,7 +20,7 @@ use crate::limits::Bounds;
 
 /// So many keys take a part of a small memory budget. They are dropped soon after they expire, also without a submit.
 const MANY_KEYS: usize = 500;
-const DROPPED_WITHIN_MS: u64 = 60_000;
+const DROP_TIMEOUT_MS: u64 = 60_000;
 
 /// The request that was submitted under a key, as a digest, and its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,12 +136,12 @@ impl IdempotencyKeys {
         let may_fill_quota = !ledger.accounts.is_empty() && self.table.len() >= user_max(bounds);
         let may_refuse = is_full || may_fill_quota || self.table.len() >= MANY_KEYS || !ledger.shares.is_empty();
         let (_, _, oldest) = self.by_age.first().filter(|_| may_refuse)?;
-        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROPPED_WITHIN_MS })
+        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROP_TIMEOUT_MS })
     }
 
     /// Drops expired keys, the oldest first. A limited number, because a day may end with millions.
-    pub(crate) fn drop_expired(&mut self, now_ms: u64, most: u32, bounds: &Bounds, ledger: &mut Ledger) {
-        for _ in 0..most {
+    pub(crate) fn drop_expired(&mut self, now_ms: u64, maximum: u32, bounds: &Bounds, ledger: &mut Ledger) {
+        for _ in 0..maximum {
             let Some((_, _, oldest)) = self.by_age.first() else { return };
             if self.table.get(oldest).is_some_and(|entry| entry.expires_at_ms(bounds) > now_ms) {
                 return;
@@ -151,9 +151,9 @@ impl IdempotencyKeys {
     }
 
     /// Drops keys of a user before their time. Returns how many it were.
-    pub(crate) fn drop_of(&mut self, user: &str, most: usize, ledger: &mut Ledger) -> usize {
+    pub(crate) fn drop_of(&mut self, user: &str, maximum: usize, ledger: &mut Ledger) -> usize {
         let keys = self.table.after(of_user(user, "").as_str()).map(|(key, _)| key);
-        let keys = Vec::from_iter(keys.take_while(|key| user_of(key) == Some(user)).take(most).cloned());
+        let keys = Vec::from_iter(keys.take_while(|key| user_of(key) == Some(user)).take(maximum).cloned());
         keys.iter().for_each(|key| self.forget(key, ledger));
         keys.len()
     }

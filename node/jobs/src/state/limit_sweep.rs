@@ -40,25 +40,25 @@ impl Jobs {
         }
         let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
         ranges.insert(0, (scoped(queue, ""), before));
-        let most = if self.format.has(Feature::FairSteps) { self.moves_left(0) as usize } else { usize::MAX };
-        self.sweep(queue, ranges, most);
+        let maximum = if self.format.has(Feature::FairSteps) { self.moves_left(0) as usize } else { usize::MAX };
+        self.sweep(queue, ranges, maximum);
     }
 
     /// Divides one step among the queues that are being swept.
     pub(crate) fn continue_sweeps(&mut self) {
-        let most = self.moves_left(0) as usize;
-        let sweeps = self.limited.sweeps.iter().take(most);
+        let maximum = self.moves_left(0) as usize;
+        let sweeps = self.limited.sweeps.iter().take(maximum);
         let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
-        let each = most / sweeps.len().max(1);
+        let each = maximum / sweeps.len().max(1);
         for (queue, ranges) in sweeps {
             self.sweep(&queue, ranges, each);
             self.refresh_room(&queue);
         }
     }
 
-    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, most: usize) {
-        let lines = self.lines_to_sweep(queue, &ranges[0].0, most);
-        match lines.last().filter(|_| lines.len() == most) {
+    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize) {
+        let lines = self.lines_to_sweep(queue, &ranges[0].0, maximum);
+        match lines.last().filter(|_| lines.len() == maximum) {
             Some(last) => {
                 ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
                 ranges[0].0 = last.clone();
@@ -74,11 +74,11 @@ impl Jobs {
     }
 
     /// The next keys of a queue that have jobs or recent starts.
-    fn lines_to_sweep(&self, queue: &Name, after: &Name, most: usize) -> Vec<Name> {
+    fn lines_to_sweep(&self, queue: &Name, after: &Name, maximum: usize) -> Vec<Name> {
         let prefix = scoped(queue, "");
         let is_own = |line: &&Name| line.starts_with(prefix.as_str());
-        let with_jobs = self.lines.after(after).take_while(is_own).take(most);
-        let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(most);
-        with_jobs.chain(with_starts).collect_set().into_iter().take(most).cloned().collect()
+        let with_jobs = self.lines.after(after).take_while(is_own).take(maximum);
+        let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(maximum);
+        with_jobs.chain(with_starts).collect_set().into_iter().take(maximum).cloned().collect()
     }
 }

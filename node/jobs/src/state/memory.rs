@@ -36,7 +36,7 @@ footprint!(
         deleted,
         expiries,
     },
-    fixed { bounds, next_id, finish_seq, skipped, format, changed_bytes, finished_digest, pace }
+    fixed { bounds, next_id, finish_seq, skipped, format, changed_bytes, finished_digest, backpressure }
 );
 
 impl Jobs {

@@ -4,6 +4,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod backlog;
+mod backpressure;
 pub(crate) mod batches;
 pub(crate) mod block;
 pub(crate) mod dependencies;
@@ -19,7 +20,6 @@ mod live;
 pub(crate) mod losses;
 mod memory;
 pub(crate) mod outbox;
-mod pace;
 mod page;
 pub(crate) mod queue_limits;
 pub(crate) mod results;
@@ -36,6 +36,7 @@ use raftdeck_machine::{At, Feature, LogFormat, Map, Skipped, Tracked};
 use raftdeck_types::{JobId, JobState, Name};
 
 use self::{
+    backpressure::Backpressure,
     batches::Batches,
     dependencies::Blocked,
     fairness::TurnTable,
@@ -43,7 +44,6 @@ use self::{
     ledger::Ledger,
     live::{Live, newest_first},
     outbox::Outbox,
-    pace::Pace,
     queue_limits::{Limited, QueueLimits},
     results::Results,
     statistics::Statistics,
@@ -110,7 +110,7 @@ pub struct Jobs {
     pub(crate) locks: Tracked<LockTable>,
     pub(crate) rotations: Rotations,
     pub(crate) ledger: Ledger,
-    pub(crate) pace: Pace,
+    pub(crate) backpressure: Backpressure,
     /// Jobs that changed since the last [`Jobs::take_changed`].
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
@@ -159,7 +159,7 @@ impl Jobs {
             locks: Tracked::default(),
             rotations: Rotations::default(),
             ledger: Ledger::default(),
-            pace: Pace::default(),
+            backpressure: Backpressure::default(),
             changed: BTreeSet::new(),
             deleted: Vec::new(),
             expiries: Vec::new(),

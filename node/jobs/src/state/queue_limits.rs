@@ -4,7 +4,7 @@
 //! follows from the jobs themselves, so no slot can leak. Only the starts of the last period need a table, from which
 //! ticks remove those that no longer count.
 //!
-//! Law: how many jobs a queue or a key may start follows from what is persisted, not from the moment at which it was last
+//! Invariant: how many jobs a queue or a key may start follows from what is persisted, not from the moment at which it was last
 //! calculated. Otherwise, a node that restarted would give out other jobs than the others.
 
 use raftdeck_machine::{Map, Set, Table, Tracked, digest, footprint};
@@ -270,10 +270,10 @@ impl Jobs {
         }
     }
 
-    /// Lets queues and keys start more jobs when earlier starts no longer count. Returns how many it were, at most `most`.
-    pub(crate) fn reopen(&mut self, most: u32, now_ms: u64) -> u32 {
+    /// Lets queues and keys start more jobs when earlier starts no longer count. Returns how many it were, at most `maximum`.
+    pub(crate) fn reopen(&mut self, maximum: u32, now_ms: u64) -> u32 {
         let mut moved = 0;
-        while moved < most
+        while moved < maximum
             && let Some(scope) = self.limited.forget_starts(now_ms)
         {
             let queue = scope.split(' ').next().unwrap_or_default().into();

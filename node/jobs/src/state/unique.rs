@@ -19,7 +19,7 @@ use crate::job::{
     unique::{IfExists, Unique, Until},
 };
 
-const DROPPED_WITHIN_MS: u64 = 5_000;
+const DROP_TIMEOUT_MS: u64 = 5_000;
 
 /// A key that a job has for some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,8 +89,8 @@ impl Uniques {
     }
 
     /// Drops periods that are over, the earliest first.
-    pub(crate) fn drop_ended(&mut self, now_ms: u64, most: u32, ledger: &mut Ledger) {
-        for _ in 0..most {
+    pub(crate) fn drop_ended(&mut self, now_ms: u64, maximum: u32, ledger: &mut Ledger) {
+        for _ in 0..maximum {
             let Some((_, key)) = self.ends.first().filter(|(until_ms, _)| *until_ms <= now_ms).cloned() else { return };
             self.forget(&key, ledger);
         }
@@ -105,7 +105,7 @@ impl Uniques {
 
     /// When a tick should drop periods. It comes a little late, so that it finds many.
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROPPED_WITHIN_MS))
+        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROP_TIMEOUT_MS))
     }
 
     /// Keeps the key of a new job, if it has it for some time.

@@ -186,9 +186,9 @@ impl Model {
         }
     }
 
-    pub(super) fn spread_signals(&mut self, most: u32) -> u32 {
+    pub(super) fn spread_signals(&mut self, maximum: u32) -> u32 {
         let (mut moved, now_ms) = (0, self.now_ms);
-        while moved < most
+        while moved < maximum
             && let Some((what, (state, before))) = self.options.signals.first_key_value()
         {
             let (what, state, before) = (what.clone(), *state, *before);

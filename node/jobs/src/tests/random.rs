@@ -448,7 +448,7 @@ impl Bench {
         for changes in self.taken.drain(..) {
             self.tables.write(&changes);
             self.restarted.persisted(&changes);
-            self.restarted.leave_to_disk(&changes, 0);
+            self.restarted.evict(&changes, 0);
         }
     }
 

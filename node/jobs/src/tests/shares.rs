@@ -124,7 +124,7 @@ fn a_start_from_a_block_charges_each_user() {
     let mut tables = super::tables::Tables::default();
     let changes = log.machine.take_changes();
     tables.write(&changes);
-    log.machine.leave_to_disk(&changes, 0);
+    log.machine.evict(&changes, 0);
     let block = Block::decode(&log.machine.take_changes().records.blocks[0].encode()).unwrap();
 
     let mut jobs = Jobs::default();

@@ -289,7 +289,7 @@ fn a_cold_backlog_takes_little_memory_whatever_its_payloads() {
     }
     let (hash, changes) = (log.machine.state_hash(), log.machine.take_changes());
     tables.write(&changes);
-    log.machine.leave_to_disk(&changes, 0);
+    log.machine.evict(&changes, 0);
     assert!(log.jobs().live_bytes() < 150 * 3_000, "{}", log.jobs().live_bytes());
     assert_eq!((log.machine.state_hash(), log.jobs().live_payload_bytes()), (hash, 6_000_000));
     assert!(tables.restore().unwrap().service().live_bytes() < 150 * 3_000 + (1 << 20));

@@ -61,7 +61,7 @@ fn eviction_and_restarts_change_no_reply_no_text_and_no_charge() {
             let changes = cold.machine.take_changes();
             tables.write(&changes);
             cold.machine.persisted(&changes);
-            cold.machine.leave_to_disk(&changes, 0);
+            cold.machine.evict(&changes, 0);
             evicted += cold.jobs().live().filter(|job| job.lacks_notes()).count();
             if below(4) == 0 {
                 cold.machine = tables.restore_into(newest_machine(STEP), tables.live()).unwrap();
@@ -94,7 +94,7 @@ fn a_job_that_keeps_failing_stays_small_and_keeps_its_history() {
         }
         let changes = cold.machine.take_changes();
         tables.write(&changes);
-        cold.machine.leave_to_disk(&changes, 0);
+        cold.machine.evict(&changes, 0);
     }
     assert!(cold.jobs().job(JobId(1)).unwrap().pack().len() < 170);
     let mut lookup = cold.jobs().look_up(JobId(1), 0);

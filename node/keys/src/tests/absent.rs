@@ -70,11 +70,11 @@ proptest! {
 fn a_value_leaves_memory_only_when_storage_has_it() {
     let mut store = upgraded();
     store.apply(&put("a", "v".repeat(10_000)));
-    store.keys.take_back(&[], 0);
+    store.keys.load_values(&[], 0);
     assert!(store.keys.memory_bytes() > 10_000);
     store.cool();
     assert_eq!((store.keys.memory_bytes(), store.keys.bytes()), (301, 10_301));
-    store.keys.take_back(&[(1, "w".repeat(10_000).into())], 0);
+    store.keys.load_values(&[(1, "w".repeat(10_000).into())], 0);
     assert_eq!(store.keys.absent_bytes(), 10_000, "another value is not taken");
     let Ok(Outcome::Done(Done::Put { previous })) = store.complete(&put("a", String::new())).outcome else { panic!() };
     assert_eq!(previous.unwrap().value, "v".repeat(10_000));

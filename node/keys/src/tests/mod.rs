@@ -45,7 +45,7 @@ impl Store {
     }
 
     fn supply(&mut self, places: &[u64]) {
-        self.keys.take_back(&Vec::from_iter(places.iter().map(|place| (*place, self.stored(*place)))), u64::MAX);
+        self.keys.load_values(&Vec::from_iter(places.iter().map(|place| (*place, self.stored(*place)))), u64::MAX);
     }
 
     fn add_value(&self, key: &mut KeyValue) {
@@ -65,7 +65,7 @@ impl Store {
     /// Writes the changes, and leaves to storage all values that may go.
     fn cool(&mut self) {
         self.write();
-        self.keys.take_back(&[], 0);
+        self.keys.load_values(&[], 0);
     }
 
     fn write(&mut self) {
@@ -111,7 +111,7 @@ impl Store {
                 Vec::from_iter(scan.absent(&self.keys, piece_keys).into_iter().map(|at| (at, self.stored(at))));
             let mut keys = Cow::Borrowed(&self.keys);
             if !values.is_empty() {
-                keys.to_mut().take_back(&values, u64::MAX);
+                keys.to_mut().load_values(&values, u64::MAX);
             }
             match scan.step(&keys, piece_keys) {
                 ControlFlow::Continue(rest) => scan = rest,

@@ -1,4 +1,4 @@
-//! A model cluster: groups learn of the table late, moves take steps, and reports get lost. Each step checks the laws.
+//! A model cluster: groups learn of the table late, moves take steps, and reports get lost. Each step checks the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -43,7 +43,7 @@ impl PeerRequest for Begin {
     type Reply = Start;
 
     async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let now_ms = host.unix_ms();
         let read = group.read_jobs(move |jobs, applied| Start {
             now_ms,
@@ -140,7 +140,7 @@ impl PeerRequest for Select {
         };
         let ignores_progress = query.ignores_progress();
         let query = if self.only_blocked { query.in_states(&[JobState::Blocked]) } else { query };
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let until = host.now() + SLICE;
         while !group.query(Replica::has_room_for_bulk_step).await? {
             if host.now() >= until {
@@ -232,7 +232,7 @@ impl PeerRequest for RetrySelected {
 
     async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
         let RetrySelected { selection, force } = self;
-        group.confirm(selection.read.index).await?;
+        group.read_barrier(selection.read.index).await?;
         let retries =
             Vec::from_iter(selection.jobs.iter().map(|id| retry_one(host, group, *id, selection.read.index, force)));
         let mut outcome = Retried::default();

@@ -71,7 +71,7 @@ pub(super) enum Reached {
     Promotion,
     Transfer,
     Read,
-    Refill,
+    Resync,
     Drop,
 }
 

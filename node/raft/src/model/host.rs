@@ -94,7 +94,7 @@ pub(super) struct Effects {
     pub(super) committed: Vec<Entry>,
     pub(super) reads: Vec<(ReadId, Result<Index, ReadError>)>,
     pub(super) transferred: bool,
-    pub(super) refilled: bool,
+    pub(super) resynced: bool,
     /// A message was refused.
     pub(super) refused: bool,
     /// A message was sent that confirms something that is not on disk.
@@ -154,9 +154,9 @@ impl Host {
             effects.committed.extend(committed);
             effects.reads.extend(reads);
             effects.transferred |= matches!(transferred, Some(TransferOutcome::Done { .. }));
-            effects.refilled |= observations
+            effects.resynced |= observations
                 .iter()
-                .any(|o| matches!(o.what, Observation::Refilled { .. } | Observation::SnapshotInstalled { .. }));
+                .any(|o| matches!(o.what, Observation::Resynced { .. } | Observation::SnapshotInstalled { .. }));
             effects.refused |= observations.iter().any(|o| matches!(o.what, Observation::MessageRefused { .. }));
             self.writes.extend(write);
             self.held.extend(send_durable.into_iter().map(|envelope| (after, envelope)));

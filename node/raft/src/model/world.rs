@@ -14,7 +14,7 @@ use stateright::{Model, Property};
 use super::{
     bounds::{Bounds, Prelude, Reached, Times, storage},
     host::{Disk, Host, State},
-    laws::{History, Law},
+    invariants::{History, Invariant},
 };
 use crate::{Body, Envelope, Index, NodeId, RoleKind, StorageId};
 
@@ -105,7 +105,7 @@ pub(super) struct World {
     network: Vec<Shared<Envelope>>,
     times: Times,
     history: Shared<History>,
-    pub(super) broken: Option<Law>,
+    pub(super) broken: Option<Invariant>,
 }
 
 impl World {
@@ -238,7 +238,7 @@ impl Bounds {
             catch_unwind(AssertUnwindSafe(|| act(&mut host, &mut history).then(|| host.execute(self.slow_disk))));
         let effects = match outcome {
             Ok(effects) => effects?,
-            Err(_) => return Some(World { broken: Some(Law::Assertion), ..world.clone() }),
+            Err(_) => return Some(World { broken: Some(Invariant::Assertion), ..world.clone() }),
         };
         let broken = history.observe(&host, &effects);
         let mut next = world.clone();
@@ -483,20 +483,20 @@ impl Model for Bounds {
     }
 
     fn properties(&self) -> Vec<Property<Bounds>> {
-        fn holds(world: &World, law: Law) -> bool {
-            world.broken != Some(law)
+        fn holds(world: &World, invariant: Invariant) -> bool {
+            world.broken != Some(invariant)
         }
         let mut properties = vec![
-            Property::<Bounds>::always("one leader a term", |_, w| holds(w, Law::OneLeader)),
-            Property::<Bounds>::always("logs match", |_, w| holds(w, Law::LogMatching)),
-            Property::<Bounds>::always("leaders are complete", |_, w| holds(w, Law::LeaderCompleteness)),
-            Property::<Bounds>::always("state machines are equal", |_, w| holds(w, Law::StateMachine)),
-            Property::<Bounds>::always("committed entries stay on a majority", |_, w| holds(w, Law::Lost)),
-            Property::<Bounds>::always("one vote a term", |_, w| holds(w, Law::VoteOnce)),
-            Property::<Bounds>::always("messages confirm only what is on disk", |_, w| holds(w, Law::Durable)),
-            Property::<Bounds>::always("majorities share a node", |_, w| holds(w, Law::Majorities)),
-            Property::<Bounds>::always("reads miss no committed entry", |_, w| holds(w, Law::Read)),
-            Property::<Bounds>::always("the assertions of the core hold", |_, w| holds(w, Law::Assertion)),
+            Property::<Bounds>::always("one leader a term", |_, w| holds(w, Invariant::OneLeader)),
+            Property::<Bounds>::always("logs match", |_, w| holds(w, Invariant::LogMatching)),
+            Property::<Bounds>::always("leaders are complete", |_, w| holds(w, Invariant::LeaderCompleteness)),
+            Property::<Bounds>::always("state machines are equal", |_, w| holds(w, Invariant::StateMachine)),
+            Property::<Bounds>::always("committed entries stay on a majority", |_, w| holds(w, Invariant::Lost)),
+            Property::<Bounds>::always("one vote a term", |_, w| holds(w, Invariant::VoteOnce)),
+            Property::<Bounds>::always("messages confirm only what is on disk", |_, w| holds(w, Invariant::Durable)),
+            Property::<Bounds>::always("majorities share a node", |_, w| holds(w, Invariant::Majorities)),
+            Property::<Bounds>::always("reads miss no committed entry", |_, w| holds(w, Invariant::Read)),
+            Property::<Bounds>::always("the assertions of the core hold", |_, w| holds(w, Invariant::Assertion)),
         ];
         properties.extend(self.reached.iter().map(|reached| match reached {
             Reached::Leader => Property::<Bounds>::sometimes("a leader", |_, w| w.leaders().next().is_some()),
@@ -507,7 +507,7 @@ impl Model for Bounds {
             Reached::Transfer => Property::<Bounds>::sometimes("a transfer is done", |_, w| w.history.transferred),
             Reached::Read => Property::<Bounds>::sometimes("a read is confirmed", |_, w| w.history.read),
             Reached::Drop => Property::<Bounds>::sometimes("a state is dropped", |_, w| w.times.allowed_drops > 0),
-            Reached::Refill => Property::<Bounds>::sometimes("a disk is refilled", |_, w| w.history.refilled),
+            Reached::Resync => Property::<Bounds>::sometimes("a disk is refilled", |_, w| w.history.resynced),
         }));
         properties
     }

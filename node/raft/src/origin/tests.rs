@@ -2,9 +2,9 @@ use crate::{
     Body, Envelope, Index, NodeId, Origin, Raft, ReadRound, RoleKind, StorageId, Term, test_leader::TestLeader,
 };
 
-fn leader(generation: u32, founded_ms: u64) -> Raft {
+fn leader(generation: u32, bootstrapped_ms: u64) -> Raft {
     let mut raft = TestLeader::new().raft;
-    raft.set_origin(Origin::new(generation, founded_ms, NodeId(1)));
+    raft.set_origin(Origin::new(generation, bootstrapped_ms, NodeId(1)));
     raft
 }
 

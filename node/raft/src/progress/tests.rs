@@ -116,10 +116,10 @@ fn a_chunk_that_was_sent_twice_gives_no_measurement() {
 #[test]
 fn progress_starts_over_with_another_data_directory() {
     let mut p = Progress::new(Index(5), 0);
-    p.heard(StorageId(1), Index(5), 1);
+    p.record_contact(StorageId(1), Index(5), 1);
     p.sent(Index(5), 0, 1);
     p.acknowledged(Index(5));
-    p.heard(StorageId(2), Index(9), 2);
+    p.record_contact(StorageId(2), Index(9), 2);
     assert_eq!((p.matched(), p.next(), p.sending()), (Index(0), Index(10), Sending::Probing));
 }
 

@@ -142,7 +142,7 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
         Observation::Compacted { index } => What::Compacted(wire::LogCompacted { index: index.0 }),
         Observation::SnapshotInstalled { index } => What::SnapshotInstalled(wire::SnapshotInstalled { index: index.0 }),
         Observation::Damaged { until } => What::DiskDamaged(wire::DiskDamaged { until: until.0, record: None }),
-        Observation::Refilled { index } => {
+        Observation::Resynced { index } => {
             What::DiskRepaired(wire::DiskRepaired { index: index.0, ..Default::default() })
         }
     }

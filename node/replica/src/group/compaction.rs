@@ -1,7 +1,7 @@
 //! Log compaction: which entries are removed from the log, and the replica's side of snapshots.
 //!
 //! When the state database has the result of an entry on disk, this node no longer needs the entry. Only followers that
-//! lag do. So the newest entries are kept for them ([`Retention`]), and a follower that needs older ones gets
+//! lag do. So the newest entries are kept for them ([`LogCompaction`]), and a follower that needs older ones gets
 //! the state database as a snapshot.
 //!
 //! A snapshot may be as large as the disk. So compacted entries stay in `log.db`, as its [archive](raftdeck_raft::Archive), for a
@@ -9,7 +9,7 @@
 //!
 //! Invariants:
 //! - an entry is removed only when the state database has its result on disk;
-//! - what is kept for followers has a bound, whatever they do: see [`Retention::is_archive_full`]. It never counts against the
+//! - what is kept for followers has a bound, whatever they do: see [`LogCompaction::is_archive_full`]. It never counts against the
 //!   memory limit, so it refuses no client.
 
 use raftdeck_raft::{Archive, Entry, Index, PeerView, Raft};
@@ -19,7 +19,7 @@ use super::{
     input::Ticket,
 };
 
-/// A compaction shortens the log to twice its [`Retention`], less this step. The step is small because the log's thread reads
+/// A compaction shortens the log to twice its [`LogCompaction`], less this step. The step is small because the log's thread reads
 /// every page that it deletes, at about 64 MiB a second without the cache, and writes nothing meanwhile.
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
@@ -40,7 +40,7 @@ const DELETED_BYTES_MAX: usize = 16 << 20;
 
 /// How much of the log and of the backlog is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
+pub struct LogCompaction {
     /// The log is compacted when it has twice this many entries, and keeps at least this many unless `bytes` is reached first.
     pub entries: u64,
     /// The log is also compacted when it has twice this many bytes.
@@ -73,11 +73,11 @@ impl LogHold {
     pub const NONE: LogHold = LogHold { after: None, snapshot_bytes: 0, spare_disk_bytes: u64::MAX };
 }
 
-impl Retention {
+impl LogCompaction {
     #[must_use]
-    pub fn new(entries: u64, bytes: usize) -> Retention {
+    pub fn new(entries: u64, bytes: usize) -> LogCompaction {
         let behind_bytes = (bytes / 4).max(BEHIND_BYTES_MIN);
-        Retention {
+        LogCompaction {
             entries,
             bytes,
             warm_bytes: bytes as u64 / 4,
@@ -91,8 +91,8 @@ impl Retention {
 
     /// Without memory for payloads and values, and with little for results that are not written.
     #[must_use]
-    pub fn cold(self) -> Retention {
-        Retention { warm_bytes: 0, behind_bytes: 200, ..self }
+    pub fn cold(self) -> LogCompaction {
+        LogCompaction { warm_bytes: 0, behind_bytes: 200, ..self }
     }
 
     /// Records that the state database has everything up to `index` on disk, and compacts the log if it is long
@@ -102,8 +102,8 @@ impl Retention {
         self.shorten(raft, free_bytes, 2 * self.behind_bytes);
     }
 
-    /// Removes about `most_bytes` at a time of a log that is too long.
-    fn shorten(&mut self, raft: &mut Raft, free_bytes: u64, most_bytes: usize) {
+    /// Removes about `bytes_max` at a time of a log that is too long.
+    fn shorten(&mut self, raft: &mut Raft, free_bytes: u64, bytes_max: usize) {
         let log = raft.log();
         let (start, last) = (log.start().index, log.last().0);
         let (entries, bytes) = (last.0 - start.0, log.bytes());
@@ -113,23 +113,23 @@ impl Retention {
         let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
-        self.trim_archive(raft, by_entries, free_bytes, most_bytes);
+        self.trim_archive(raft, by_entries, free_bytes, bytes_max);
         if entries < 2 * self.entries && bytes < 2 * self.bytes {
             return;
         }
         let by_bytes = raft.log().first_within(kept_bytes);
-        let step = raft.log().first_within(bytes.saturating_sub(most_bytes));
+        let step = raft.log().first_within(bytes.saturating_sub(bytes_max));
         raft.compact(by_entries.max(by_bytes).min(step).min(self.persisted));
     }
 
     /// Keeps what followers need. One that lacks `by_entries` counts only if it comes from a snapshot.
-    fn trim_archive(&self, raft: &mut Raft, by_entries: Index, free_bytes: u64, most_bytes: usize) {
+    fn trim_archive(&self, raft: &mut Raft, by_entries: Index, free_bytes: u64, bytes_max: usize) {
         let archive = raft.log().archive();
-        let served = raft.followers().filter(|(_, follower)| is_heard(follower) && !follower.needs_snapshot);
+        let served = raft.followers().filter(|(_, follower)| is_in_contact(follower) && !follower.needs_snapshot);
         let behind = served.map(|(_, follower)| follower.matched).filter(|matched| *matched >= by_entries);
         let needed = behind.chain(self.hold.after).filter(|index| *index >= archive.after()).min();
         let wanted = if self.is_archive_full(archive, free_bytes) { None } else { needed };
-        let step = archive.end_of_oldest(most_bytes);
+        let step = archive.end_of_oldest(bytes_max);
         raft.archive_after(wanted.into_iter().chain(step).min().unwrap_or(Index(u64::MAX)));
     }
 
@@ -172,13 +172,13 @@ impl Retention {
     }
 }
 
-fn is_heard(follower: &PeerView) -> bool {
-    follower.heard_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
+fn is_in_contact(follower: &PeerView) -> bool {
+    follower.last_contact_ticks_ago.is_some_and(|ticks| ticks < SILENT_TICKS)
 }
 
-impl Default for Retention {
-    fn default() -> Retention {
-        Retention::new(10_000, 64 << 20)
+impl Default for LogCompaction {
+    fn default() -> LogCompaction {
+        LogCompaction::new(10_000, 64 << 20)
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     /// Commits entries one by one on a single node, and returns how many each compaction removes.
-    fn removed(mut retention: Retention, entries: usize, entry_bytes: usize) -> Vec<u64> {
+    fn removed(mut compaction: LogCompaction, entries: usize, entry_bytes: usize) -> Vec<u64> {
         let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
         let (mut raft, payload) = (Raft::new(config, Restart::default()), Bytes::from(vec![0; entry_bytes]));
         let store = |raft: &mut Raft| {
@@ -206,7 +206,7 @@ mod tests {
             raft.propose(vec![payload.clone()]).unwrap();
             store(&mut raft);
             let (start, commit) = (raft.log().start().index, raft.commit());
-            retention.state_persisted(&mut raft, commit, u64::MAX);
+            compaction.state_persisted(&mut raft, commit, u64::MAX);
             raft.log().start().index.0 - start.0
         };
         (0..entries).map(append).filter(|removed| *removed > 0).collect()
@@ -214,13 +214,13 @@ mod tests {
 
     #[test]
     fn a_long_log_is_compacted_in_small_steps() {
-        assert_eq!(removed(Retention::default(), 22_000, 1), [1_000; 3]);
-        let large = removed(Retention::default(), 1_400, 100 << 10);
+        assert_eq!(removed(LogCompaction::default(), 22_000, 1), [1_000; 3]);
+        let large = removed(LogCompaction::default(), 1_400, 100 << 10);
         assert!(large.len() > 5 && large.iter().all(|entries| *entries <= 12), "{large:?}");
     }
 
     #[test]
     fn a_short_log_keeps_as_many_entries_as_configured() {
-        assert_eq!(removed(Retention::new(10, 1 << 20), 40, 1), [10; 3]);
+        assert_eq!(removed(LogCompaction::new(10, 1 << 20), 40, 1), [10; 3]);
     }
 }

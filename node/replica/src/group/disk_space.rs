@@ -45,7 +45,7 @@ impl DiskSpaces {
         }
         let is_silent = |ticks: Option<u64>| ticks.is_none_or(|ticks| ticks > self.silent_ticks_max);
         let silent: Vec<_> =
-            raft.followers().filter(|(_, view)| is_silent(view.heard_ticks_ago)).map(|(node, _)| node).collect();
+            raft.followers().filter(|(_, view)| is_silent(view.last_contact_ticks_ago)).map(|(node, _)| node).collect();
         let has_room = |node| !low.contains_key(&node) && !silent.contains(&node);
         (!members.majority_of(has_room)).then(|| Refused::LowDisks(low.into_iter().collect()))
     }

@@ -242,8 +242,8 @@ impl LogTime {
         let agreed = self.agreed(raft.membership());
         let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
         let able = raft.followers().filter(|(node, view)| {
-            let is_heard = view.heard_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
-            raft.may_lead(*node) && is_heard && self.shows(*node, right)
+            let is_in_contact = view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
+            raft.may_lead(*node) && is_in_contact && self.shows(*node, right)
         });
         let (successor, _) = able.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
         self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;

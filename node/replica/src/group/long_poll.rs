@@ -3,7 +3,7 @@
 //! Only claims wait. The jobs say which of them are worth proposing. So an event wakes as
 //! many of them as it serves; if each were sent again by itself, every event would wake every idle client.
 //!
-//! Laws:
+//! Invariants:
 //! - a long poll is answered at its end, or when this node cannot serve it any more; [`AT_ONCE_MAX`] of them in a tick;
 //! - one that was proposed and got nothing (another one was faster) continues to wait, in its old place;
 //! - a client that is gone gets nothing: before a long poll is proposed, the driver is asked;

@@ -3,12 +3,12 @@
 //! Start at `replica`: inputs in, effects out. `state` is the service behind its log, with jobs, keys, users and placement.
 
 pub mod audited;
+pub mod bootstrap;
 mod compaction;
 mod comparison;
 mod disk_space;
 mod effects;
 mod formats;
-pub mod founding;
 mod guard;
 mod input;
 mod log_codec;
@@ -40,12 +40,12 @@ pub type Applied<R = raftdeck_jobs::Reply> = effects::Applied<R>;
 pub type Outcome<R = raftdeck_jobs::Reply> = effects::Outcome<R>;
 
 pub use self::{
-    compaction::{LogHold, Retention},
+    compaction::{LogCompaction, LogHold},
     effects::{Details, Effects, Event, Full, Refused, low_disks},
     guard::Guard,
     input::{Change, Input, Ticket},
     memory::MemoryUse,
-    replica::{Prospect, Replica},
+    replica::{Prediction, Replica},
     state::{Op, Reply, State},
 };
 pub(crate) use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

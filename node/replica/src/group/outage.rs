@@ -11,7 +11,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    pub(super) fn heard_leader(&mut self, now_ms: u64) {
+    pub(super) fn record_leader_contact(&mut self, now_ms: u64) {
         self.began_ms = Some(now_ms);
     }
 

@@ -3,21 +3,21 @@
 //! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
-use raftdeck_placement::{Epoch, Group, Move, Op, Step, Steward, Table};
+use raftdeck_placement::{Epoch, Group, Move, Op, Reconciler, Step, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership};
 
 use super::{Call, Change, Command, Input, Replica, Ticket};
 
 /// Returns the input that brings a group closer to the table. The replica must handle it before any other.
 pub fn next_input(
-    steward: &mut Steward,
+    reconciler: &mut Reconciler,
     replica: &Replica,
     table: &Table,
     now_ms: u64,
     ticket: Ticket,
 ) -> Option<Input> {
     let (own, row) = (&replica.machine().service().placement, table.groups().get(&replica.group())?);
-    Some(match steward.step(replica.raft(), own, row, now_ms)? {
+    Some(match reconciler.step(replica.raft(), own, row, now_ms)? {
         Step::Follow(row) => Input::Request(ticket, Call::of(Op::Follow(row))),
         Step::Change(membership) => Input::Change(ticket, Change::To(Box::new(membership))),
         Step::Transfer(node) => Input::Transfer(ticket, node),
@@ -97,7 +97,7 @@ mod tests {
     use raftdeck_raft::{Config, Damage, Entry, HardState, LogStart, NodeId, Restart, StorageId, Term};
 
     use super::*;
-    use crate::{group::Retention, storage::new_machine};
+    use crate::{group::LogCompaction, storage::new_machine};
 
     #[test]
     fn the_only_voter_keeps_its_data_although_the_table_does_not_list_it() {
@@ -114,7 +114,7 @@ mod tests {
                 applied: Index(0),
             };
             let config = Config::new(node, StorageId(1), Membership::of(voters), 1);
-            let replica = Replica::new(group, config, restart, new_machine(group), Retention::new(100, 1 << 20));
+            let replica = Replica::new(group, config, restart, new_machine(group), LogCompaction::new(100, 1 << 20));
             assert_eq!((has_moved_away(&replica, &table), may_be_only_copy(&replica)), (has_moved, is_kept));
         }
     }
@@ -126,7 +126,8 @@ mod tests {
         let hard = HardState { term: Term(1), ..HardState::default() };
         let restart = Restart { hard, entries: entries.collect(), ..Restart::default() };
         let config = Config::new(NodeId(4), StorageId(1), Membership::of(voters.map(NodeId)), 1);
-        let replica = Replica::new(GroupId(2), config, restart, new_machine(GroupId(2)), Retention::new(100, 1 << 20));
+        let replica =
+            Replica::new(GroupId(2), config, restart, new_machine(GroupId(2)), LogCompaction::new(100, 1 << 20));
         has_moved_away(&replica, &table)
     }
 

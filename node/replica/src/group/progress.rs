@@ -35,7 +35,7 @@ impl Wait {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Progress {
+pub struct StallDetector {
     election_ticks: u64,
     now: Moment,
     commit: Wait,
@@ -43,9 +43,9 @@ pub struct Progress {
     stored: BTreeMap<NodeId, Wait>,
 }
 
-impl Progress {
-    pub(super) fn new(election_ticks: u64) -> Progress {
-        Progress { election_ticks, ..Progress::default() }
+impl StallDetector {
+    pub(super) fn new(election_ticks: u64) -> StallDetector {
+        StallDetector { election_ticks, ..StallDetector::default() }
     }
 
     pub(super) fn tick(&mut self, raft: &Raft, now_ms: u64) {
@@ -59,7 +59,7 @@ impl Progress {
         self.stored.entry(raft.id()).or_default().follow(durable, durable < last, self.now);
         for (node, view) in raft.followers() {
             // In an idle group, only its silence shows that a follower would store nothing.
-            let is_silent = view.heard_ticks_ago.is_some_and(|ticks| ticks > self.election_ticks);
+            let is_silent = view.last_contact_ticks_ago.is_some_and(|ticks| ticks > self.election_ticks);
             self.stored.entry(node).or_default().follow(view.matched, view.matched < last || is_silent, self.now);
         }
     }

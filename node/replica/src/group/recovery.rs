@@ -2,7 +2,7 @@
 //!
 //! 1. Group 1 records the generation, and places the group on nodes that answer. Every replica that learns of it stops.
 //! 2. The chosen node applies all of its log, leaves out the indexes and ids of the old generation, and leads alone.
-//! 3. The steward adds the other replicas. Each sets aside what it had, and gets a snapshot.
+//! 3. The reconciler adds the other replicas. Each sets aside what it had, and gets a snapshot.
 //!
 //! Group 1 itself cannot take the first step, so its table changes in the second.
 
@@ -43,7 +43,7 @@ pub struct Order {
     /// The cluster-wide settings in the file of the node.
     pub file_settings: Option<ClusterSettings>,
     /// The group's row in the node's table. The new generation begins with it, because a restart can take that table back to
-    /// before the recovery, and the steward would then complete a move that the recovery has cancelled.
+    /// before the recovery, and the reconciler would then complete a move that the recovery has cancelled.
     pub row: Option<Group>,
 }
 
@@ -114,7 +114,7 @@ impl Order {
 
         let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::of([node]) };
         if group == GroupId::FIRST {
-            // All nodes stay in the cluster. With a table, the steward gives them their votes.
+            // All nodes stay in the cluster. With a table, the reconciler gives them their votes.
             let old = &end.membership;
             let learner = |other| (other, Learner { promote: !has_table && old.is_voter(other), storage: None });
             membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect_map();

@@ -6,7 +6,7 @@
 //!
 //! `admission` decides which requests enter the log, and `proposals` makes entries of them.
 //!
-//! Laws:
+//! Invariants:
 //! - a message that vouches for the disk leaves only when the write it depends on is durable;
 //! - a request is answered when its entry is applied, and refused as *not done* only when an entry of another leader
 //!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
@@ -28,23 +28,22 @@ use raftdeck_raft::{
     Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
 };
 
-pub use self::admission::Prospect;
+pub use self::admission::Prediction;
 pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
 use super::{
-    Call, Changes, Command, Guard, Machine, Op, Reply,
-    compaction::{LogHold, Retention},
+    Call, Changes, Command, Guard, Machine, Op, Reply, bootstrap,
+    compaction::{LogCompaction, LogHold},
     comparison::Comparison,
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Refused},
     formats::Formats,
-    founding,
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
     membership,
     memory::{MemoryLimits, MemoryUse, OVERHEAD_SHARE},
     outage::Outage,
-    progress::Progress,
+    progress::StallDetector,
     reads::Reads,
 };
 
@@ -100,12 +99,12 @@ pub struct Replica {
     /// Up to this tick, a loss of leadership is the end of a transfer.
     handing_over_until_tick: u64,
     outage: Outage,
-    progress: Progress,
+    progress: StallDetector,
     reads: Reads,
     changes: membership::Changes,
     long_polls: LongPolls,
     arrivals: sharing::Arrivals,
-    retention: Retention,
+    compaction: LogCompaction,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
     formats: Formats,
@@ -118,7 +117,7 @@ pub struct Replica {
 impl Replica {
     /// A replica with the state found on its disk. `machine` has applied the log up to `found.applied`.
     #[must_use]
-    pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine, retention: Retention) -> Self {
+    pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine, compaction: LogCompaction) -> Self {
         assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
         let election_ticks = u64::from(config.election_ticks_max);
         let unknown_after_ticks = 4 * election_ticks;
@@ -149,12 +148,12 @@ impl Replica {
             led_in: None,
             handing_over_until_tick: 0,
             outage: Outage::default(),
-            progress: Progress::new(election_ticks),
+            progress: StallDetector::new(election_ticks),
             reads: Reads::default(),
             changes: membership::Changes::default(),
             long_polls: LongPolls::default(),
             arrivals: sharing::Arrivals::default(),
-            retention,
+            compaction,
             comparison: Comparison::default(),
             disk_spaces,
             formats: Formats::default(),
@@ -179,13 +178,13 @@ impl Replica {
     }
 
     #[must_use]
-    pub fn progress(&self) -> &Progress {
+    pub fn progress(&self) -> &StallDetector {
         &self.progress
     }
 
     /// Says what the log keeps for followers from now on.
     pub fn keep_log(&mut self, hold: LogHold) {
-        self.retention.hold = hold;
+        self.compaction.hold = hold;
     }
 
     /// Records the newest format of log entries that a peer reads.
@@ -203,7 +202,7 @@ impl Replica {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
         let bytes = self.machine.service().memory_bytes()
             + self.overhead_bytes(limit)
-            + self.retention.counted_bytes(&self.raft);
+            + self.compaction.counted_bytes(&self.raft);
         MemoryUse { bytes, limit, node }
     }
 
@@ -250,9 +249,9 @@ impl Replica {
                     self.raft.tick();
                     self.progress.tick(&self.raft, now_ms);
                     // Adding up the memory of all tables would be most of the cost of a tick.
-                    if self.retention.excess_bytes(&self.raft) > 0 || self.raft.log().archive().count() > 0 {
+                    if self.compaction.excess_bytes(&self.raft) > 0 || self.raft.log().archive().count() > 0 {
                         let free_bytes = self.free_bytes();
-                        self.retention.trim_excess(&mut self.raft, free_bytes);
+                        self.compaction.trim_excess(&mut self.raft, free_bytes);
                     }
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     let (now, limit) = (self.ticks, self.unknown_after_ticks);
@@ -290,10 +289,10 @@ impl Replica {
                 }
                 Input::StatePersisted(index) => {
                     let free_bytes = self.free_bytes();
-                    self.retention.state_persisted(&mut self.raft, index, free_bytes);
+                    self.compaction.state_persisted(&mut self.raft, index, free_bytes);
                 }
                 Input::Compact(ticket) => {
-                    self.retention.compact_now(&mut self.raft, ticket, &mut effects.answers);
+                    self.compaction.compact_now(&mut self.raft, ticket, &mut effects.answers);
                 }
                 Input::ArchiveLost(last) => self.raft.archive_after(last),
                 Input::PreferSnapshot => self.raft.prefer_snapshot(),
@@ -355,7 +354,7 @@ impl Replica {
         if let Some(entry) = entries.iter().find(|entry| !Self::can_read(entry)) {
             return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
         }
-        if founding::is_unchartered(self.group, &self.raft, &envelope) {
+        if bootstrap::is_unchartered(self.group, &self.raft, &envelope) {
             return;
         }
         // A replica gives up its state only for one with the same origin, or for a later generation.
@@ -365,7 +364,7 @@ impl Replica {
         let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
         self.raft.receive(envelope);
         if is_from_leader && self.raft.leader() == Some(sender.0) {
-            self.outage.heard_leader(now_ms);
+            self.outage.record_leader_contact(now_ms);
         }
         if let Some(said) = state
             && self.comparison.heard(sender, said, &mut self.raft, &self.machine)
@@ -559,7 +558,7 @@ impl Replica {
         let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
         self.changes.skip(index, &mut effects.answers);
-        self.retention.persisted = index;
+        self.compaction.persisted = index;
     }
 
     /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
@@ -568,20 +567,20 @@ impl Replica {
         let may_apply = |entry: &Entry| entry.index <= self.raft.log().durable() || !self.is_state_behind();
         self.unapplied.front().is_some_and(may_apply)
             && self.awaited.is_empty()
-            && self.next_write_bytes() <= 2 * self.retention.behind_bytes
+            && self.next_write_bytes() <= 2 * self.compaction.behind_bytes
     }
 
     /// Whether so much waits for the state database that further entries should wait for it.
     #[must_use]
     pub fn is_state_behind(&self) -> bool {
-        self.next_write_bytes() > self.retention.behind_bytes
+        self.next_write_bytes() > self.compaction.behind_bytes
     }
 
     /// Whether a bulk action may take its next step. It stays well below the size at which backpressure would hold the requests of others.
     #[must_use]
     pub fn has_room_for_bulk_step(&self) -> bool {
         const WRITE_BYTES_MAX: u64 = 6 << 20;
-        self.machine.service().changed_bytes() <= WRITE_BYTES_MAX.min(self.retention.behind_bytes as u64 / 2)
+        self.machine.service().changed_bytes() <= WRITE_BYTES_MAX.min(self.compaction.behind_bytes as u64 / 2)
     }
 
     /// About the size of the next write of the state database. A small entry may change large records.
@@ -608,7 +607,7 @@ impl Replica {
     /// Takes what was read for these `places`. Returns false if the entry still lacks one of them: the state database is damaged.
     #[must_use]
     pub fn take_awaited(&mut self, places: &[u64], values: &[(u64, Bytes)]) -> bool {
-        self.machine.take_back(values, u64::MAX);
+        self.machine.load_values(values, u64::MAX);
         let Some(Entry { kind: EntryKind::Command(bytes), .. }) =
             self.unapplied.front().filter(|_| self.awaited == places)
         else {
@@ -620,12 +619,12 @@ impl Replica {
 
     /// Keeps values that were read for a client, in the place of older ones.
     pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
-        self.machine.take_back(values, self.warm_bytes());
+        self.machine.load_values(values, self.warm_bytes());
     }
 
     /// Nothing leaves memory while an entry waits for values, because it also needs some that are here.
     fn warm_bytes(&self) -> u64 {
-        if self.awaited.is_empty() { self.retention.warm_bytes } else { u64::MAX }
+        if self.awaited.is_empty() { self.compaction.warm_bytes } else { u64::MAX }
     }
 
     /// Takes the state that was replaced. To free a large one takes longer than a step may.
@@ -666,7 +665,7 @@ impl Replica {
     /// Records that these changes are in the state database.
     pub fn persisted(&mut self, changes: &Changes) {
         self.machine.persisted(changes);
-        self.machine.leave_to_disk(changes, self.retention.warm_bytes);
+        self.machine.evict(changes, self.compaction.warm_bytes);
         self.keep_values(&[]);
     }
 

@@ -354,16 +354,16 @@ impl Service for State {
         self.audit.persisted();
     }
 
-    fn leave_to_disk(&mut self, records: &JobRecords, warm_bytes: u64) {
-        self.jobs.leave_to_disk(records, warm_bytes);
+    fn evict(&mut self, records: &JobRecords, warm_bytes: u64) {
+        self.jobs.evict(records, warm_bytes);
     }
 
     fn absent(&self, op: &Op) -> Vec<u64> {
         if let Op::Keys(op) = op { self.keys.absent_for(op) } else { Vec::new() }
     }
 
-    fn take_back(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
-        self.keys.take_back(values, warm_bytes);
+    fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
+        self.keys.load_values(values, warm_bytes);
     }
 
     fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {

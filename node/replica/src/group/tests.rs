@@ -10,7 +10,7 @@ use raftdeck_raft::{
 };
 use raftdeck_shared::wire::DiskSpace;
 
-use super::{Call, Effects, Input, LogHold, Machine, Prospect, Refused, Replica, Retention, Ticket};
+use super::{Call, Effects, Input, LogCompaction, LogHold, Machine, Prediction, Refused, Replica, Ticket};
 
 fn submit(handler: &str) -> Call {
     Call::of(Op::Submit(Submit::of(vec![NewJob { handler: handler.into(), ..NewJob::default() }])))
@@ -35,7 +35,8 @@ impl Group {
     fn new() -> Group {
         let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
         let machine = Machine::new();
-        let mut group = Group(Replica::new(GroupId::FIRST, config, Restart::default(), machine, Retention::default()));
+        let mut group =
+            Group(Replica::new(GroupId::FIRST, config, Restart::default(), machine, LogCompaction::default()));
         while group.0.raft().role() != RoleKind::Leader {
             let _ = group.handle(Input::Tick);
         }
@@ -69,7 +70,7 @@ struct Nodes {
     sent: Vec<Envelope>,
     /// Nodes whose hashes have another format than those of the rest.
     old: Vec<NodeId>,
-    retention: Retention,
+    compaction: LogCompaction,
 }
 
 impl Nodes {
@@ -84,7 +85,7 @@ impl Nodes {
         entries.iter().for_each(|entry| machine.apply_nothing(entry.index.0));
         let hard = HardState { term: Term(terms.last().copied().unwrap_or(0)), voted_for: None, damage: None };
         let found = Restart { hard, applied: Index(entries.len() as u64), entries, ..Restart::default() };
-        self.up.push(Replica::new(GroupId::FIRST, config, found, machine, self.retention));
+        self.up.push(Replica::new(GroupId::FIRST, config, found, machine, self.compaction));
     }
 
     /// Lets a tick pass, in which the leader gets some requests. Returns the node that finds its state wrong.
@@ -135,8 +136,8 @@ struct Lagging {
 }
 
 impl Lagging {
-    fn new(delay: usize, retention: Retention) -> Lagging {
-        let mut nodes = Nodes { retention, ..Nodes::default() };
+    fn new(delay: usize, compaction: LogCompaction) -> Lagging {
+        let mut nodes = Nodes { compaction, ..Nodes::default() };
         (0..3).for_each(|_| nodes.start(&[], 0));
         assert_eq!(nodes.wrong(200, 0), None);
         let leader = nodes.up.iter().position(|replica| replica.raft().role() == RoleKind::Leader).unwrap();
@@ -198,7 +199,7 @@ impl Lagging {
 
     /// Three nodes whose leader has begun to make a snapshot, and the index that it will have.
     fn making_a_snapshot() -> (Lagging, Index) {
-        let mut group = Lagging::new(0, Retention::new(5, 500));
+        let mut group = Lagging::new(0, LogCompaction::new(5, 500));
         group.tick_without_slow(100);
         (0..50).for_each(|_| group.tick());
         assert!(group.log(group.leader).start().index > group.log(group.slow).last().0);
@@ -218,7 +219,7 @@ impl Lagging {
 
 #[test]
 fn a_follower_whose_disk_always_lags_writes_its_state() {
-    let mut group = Lagging::new(5, Retention::default().cold());
+    let mut group = Lagging::new(5, LogCompaction::default().cold());
     (0..300).for_each(|_| group.tick());
     let (persisted, last) = (group.persisted[group.slow], group.log(group.slow).last().0);
     assert!(last.0 > 250 && persisted.0 + 30 > last.0, "the state is as of {persisted}, the log ends at {last}");
@@ -227,7 +228,7 @@ fn a_follower_whose_disk_always_lags_writes_its_state() {
 #[test]
 fn the_archive_grows_for_a_follower_that_is_behind_while_memory_is_free() {
     let needs_snapshot = |delay, memory_bytes| {
-        let mut group = Lagging::new(delay, Retention::new(10_000, 500));
+        let mut group = Lagging::new(delay, LogCompaction::new(10_000, 500));
         group.nodes.up[group.leader].set_memory_limit(NodeId(group.leader as u64 + 1), memory_bytes);
         (0..300).any(|_| {
             group.tick();
@@ -328,20 +329,20 @@ fn a_prediction_knows_every_reason_for_which_a_request_is_refused() {
     let mut group = Group::new();
     let Ok(Reply::SessionOpened { session }) = group.ask(1, Call::of(Op::OPEN_SESSION)) else { panic!("no session") };
     let call = |seq| submit("echo").in_session(Some(SessionCall { session, seq }));
-    assert_eq!(group.0.predict(claim("echo"), 0), Prospect::Idle);
-    assert_eq!(group.0.predict(submit("mistyped"), 0), Prospect::Refused);
-    assert_eq!(group.0.predict(call(1), 0), Prospect::Ready);
+    assert_eq!(group.0.predict(claim("echo"), 0), Prediction::Idle);
+    assert_eq!(group.0.predict(submit("mistyped"), 0), Prediction::Refused);
+    assert_eq!(group.0.predict(call(1), 0), Prediction::Ready);
     let first = group.ask(2, call(1));
-    assert_eq!(group.0.predict(claim("echo"), 0), Prospect::Ready);
+    assert_eq!(group.0.predict(claim("echo"), 0), Prediction::Ready);
 
     group.0.set_memory_limit(NodeId(1), 1);
-    assert_eq!(group.0.predict(call(2), 0), Prospect::Refused);
+    assert_eq!(group.0.predict(call(2), 0), Prediction::Refused);
     assert!(matches!(group.ask(3, call(2)), Err(Refused::NoMemory(..))));
-    assert_eq!((group.0.predict(call(1), 0), group.ask(4, call(1))), (Prospect::Done, first));
+    assert_eq!((group.0.predict(call(1), 0), group.ask(4, call(1))), (Prediction::Done, first));
 
     group.0.set_memory_limit(NodeId(1), 1 << 30);
     let _ = group.handle(Input::DiskSpace(NodeId(1), Some(DiskSpace { free_bytes: 1, limit_bytes: 100 })));
-    assert_eq!(group.0.predict(call(2), 0), Prospect::Refused);
+    assert_eq!(group.0.predict(call(2), 0), Prediction::Refused);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use raftdeck_shared::{cluster::ClusterFile, wire::MB};
 
 use crate::storage::STATE_CACHE_BYTES_MAX;
 
-const PROGRAM_BYTES: u64 = 64 * MB;
+const BINARY_BYTES: u64 = 64 * MB;
 
 /// Room for two of the largest entries, so that one can be sent while the other is written.
 const UNCOMMITTED_BYTES_MIN: u64 = 8 << 20;
@@ -40,7 +40,7 @@ pub struct Budget {
 
 impl Budget {
     pub fn new(bytes: u64, ClusterFile { groups, nodes, log, keys, .. }: &ClusterFile) -> Budget {
-        let rest = bytes - PROGRAM_BYTES.min(bytes / 4) - bytes / 8;
+        let rest = bytes - BINARY_BYTES.min(bytes / 4) - bytes / 8;
         Budget {
             bytes,
             state_bytes: rest / 16 * 7,
@@ -132,7 +132,7 @@ mod tests {
                 let share = |group| budget.share(GroupId(group), budget.state_bytes, 0);
                 let states = share(1) + share(2) * budget.replicas.min(budget.groups - 1);
                 let others = budget.replicas * (3 * budget.log_bytes() as u64 + budget.cache_bytes());
-                assert!(2 * (states + states / 16) + others + PROGRAM_BYTES.min(bytes / 4) <= bytes, "{budget:?}");
+                assert!(2 * (states + states / 16) + others + BINARY_BYTES.min(bytes / 4) <= bytes, "{budget:?}");
             }
         }
     }

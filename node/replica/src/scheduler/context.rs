@@ -49,7 +49,7 @@ impl Context {
         let persisted = found.applied;
         let retention_rules =
             Arc::new(settings.config.as_ref().map(|config| config.retention(machine.format())).unwrap_or_default());
-        let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.retention);
+        let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.compaction);
         replica.set_guard(settings.guard.clone());
         let inputs = vec![Input::StatePersisted(persisted)];
         Context { settings, replica, now_ms: 0, disk, persisted, retention_rules, inputs, output: Output::default() }
@@ -93,7 +93,7 @@ impl Context {
         let silent_ticks_max = u64::from(self.settings.raft.election_ticks_max);
         self.raft()
             .followers()
-            .filter(move |(_, view)| view.heard_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks_max))
+            .filter(move |(_, view)| view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks_max))
     }
 
     /// The disk space that this node can use before it is low.

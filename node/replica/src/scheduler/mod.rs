@@ -55,7 +55,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raftdeck_machine::{Feature, LogFormat};
-use raftdeck_placement::{Steward, Table};
+use raftdeck_placement::{Reconciler, Table};
 use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Write};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 
@@ -85,7 +85,7 @@ pub use self::{
 };
 use crate::{
     config::ConfigSources,
-    group::{Guard, Input, Machine, Refused, Replica, Ticket, founding::Standing, placement},
+    group::{Guard, Input, Machine, Refused, Replica, Ticket, bootstrap::Standing, placement},
     storage::{
         StorageError,
         tasks::{Access, Done, FileDone, LogDone, StateDone},
@@ -118,7 +118,7 @@ pub struct Scheduler {
     resync: Resync,
     grants: Grants,
     handover: Handover,
-    steward: Steward,
+    reconciler: Reconciler,
     /// Why the replica is to be replaced, until that can begin.
     to_replace: Option<Reason>,
     replacement: Option<Replacement>,
@@ -179,7 +179,7 @@ impl Scheduler {
             resync: Resync::default(),
             grants: Grants::default(),
             handover: Handover::default(),
-            steward: cx.settings.steward(),
+            reconciler: cx.settings.reconciler(),
             to_replace: None,
             replacement: None,
             cx,
@@ -304,7 +304,7 @@ impl Scheduler {
         }
         standing.tell(replica, table);
         let step =
-            placement::next_input(&mut self.steward, replica, table, now_ms - self.replica_since_ms, Ticket::OWN);
+            placement::next_input(&mut self.reconciler, replica, table, now_ms - self.replica_since_ms, Ticket::OWN);
         if is_disk_idle && placement::has_moved_away(replica, table) {
             self.begin_replacement(Reason::MovedAway);
         } else {
@@ -343,7 +343,7 @@ impl Scheduler {
             Message::CopyWanted(record) => self.repairs.copy_wanted(peer, record),
             Message::Copy(record, copy) => self.repairs.copy_received(peer, record, copy),
             Message::ResyncWanted { asked_ms } => {
-                // A leader with corruption of its own could not refill the follower, and may need that follower's copies.
+                // A leader with corruption of its own could not resync the follower, and may need that follower's copies.
                 if !self.resync.is_corrupt() && self.repairs.is_empty() {
                     self.grants.wanted(&mut self.cx, &mut self.sending, peer, asked_ms);
                 }
@@ -371,7 +371,7 @@ impl Scheduler {
             StateDone::Loaded { places, values } => {
                 if !cx.replica.take_awaited(&places, &values) {
                     self.found_corruption(
-                        StorageError::Damaged("the state database lacks the value of a key".into()),
+                        StorageError::Corrupt("the state database lacks the value of a key".into()),
                         Access::Load,
                     );
                 }
@@ -407,7 +407,7 @@ impl Scheduler {
             // A file that was thawed meanwhile only looks corrupt.
             FileDone::NotSealed { .. } if !self.sending.is_sealing() => {}
             FileDone::NotSealed { error, corrupt } => {
-                let is_structural = corrupt.is_empty() && error.is_damage();
+                let is_structural = corrupt.is_empty() && error.is_corruption();
                 let may_be_repaired = self.repairs.add_all(cx, corrupt);
                 if self.sending.not_sealed(cx, &error) && !may_be_repaired {
                     self.handover.step_aside(cx, "it cannot make a snapshot");

@@ -6,7 +6,7 @@ use raftdeck_raft::{Chunk, Index, SnapshotId, SnapshotMeta};
 use raftdeck_shared::wire::{DiskSpace, MB};
 use tracing::{info, warn};
 
-use super::{context::Context, space::Turn};
+use super::{context::Context, space::Permit};
 use crate::{
     group::{Input, Machine},
     storage::{
@@ -42,7 +42,7 @@ struct Transfer {
     state_bytes: u64,
     /// When the core was let ask for the next chunk; `None` while it waits for that.
     asked_ms: Option<u64>,
-    turn: Option<Turn>,
+    permit: Option<Permit>,
     /// Since when the rest does not fit on the disk.
     short_since_ms: Option<u64>,
 }
@@ -54,9 +54,9 @@ impl Transfer {
 
     /// Lets the next chunk come if all the rest has room, and no other group is taking that room.
     fn admit(&mut self, cx: &mut Context) {
-        let Some(turn) = self.turn.take().or_else(|| Turn::take(cx, self.meta.bytes)) else { return };
+        let Some(permit) = self.permit.take().or_else(|| Permit::take(cx, self.meta.bytes)) else { return };
         if self.missing_bytes() == 0 || cx.disk.has_room_for(self.missing_bytes()) {
-            self.turn = Some(turn);
+            self.permit = Some(permit);
             self.short_since_ms = None;
             self.asked_ms = Some(cx.now_ms);
             cx.inputs.push(Input::ChunkStored(self.meta.id(), self.stored));
@@ -95,7 +95,7 @@ impl Receiving {
             info!("receiving the snapshot as of {}: continues at byte {stored}", meta.start.index);
         }
         self.transfer
-            .insert(Transfer { meta, stored, state_bytes, asked_ms: None, turn: None, short_since_ms: None })
+            .insert(Transfer { meta, stored, state_bytes, asked_ms: None, permit: None, short_since_ms: None })
             .admit(cx);
     }
 
@@ -118,7 +118,7 @@ impl Receiving {
         }
         match transfer.asked_ms {
             None => transfer.admit(cx),
-            Some(asked_ms) if cx.now_ms - asked_ms >= STALLED_TIMEOUTS * cx.election_ms() => transfer.turn = None,
+            Some(asked_ms) if cx.now_ms - asked_ms >= STALLED_TIMEOUTS * cx.election_ms() => transfer.permit = None,
             Some(_) => {}
         }
     }

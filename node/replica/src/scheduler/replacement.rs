@@ -1,7 +1,7 @@
 //! The steps that replace a replica, one after the other. A crash between any two leaves files from which the node starts.
 //!
 //! A replica that loses only its state keeps its log and its vote. Otherwise the log is deleted first: that marks the replica as damaged,
-//! so it does not vote until it is refilled.
+//! so it does not vote until it is resynced.
 
 use std::collections::VecDeque;
 
@@ -34,7 +34,7 @@ pub(super) enum Reason {
     Rewritten,
     /// It is outdated and takes the space of the snapshot.
     NoRoom,
-    /// It has lost its state, and its leader can only refill an empty log.
+    /// It has lost its state, and its leader can only resync an empty log.
     OlderLeader,
     /// An operator continues the group from this node.
     Recover(Ticket, Box<(Order, Lineage)>),
@@ -89,7 +89,7 @@ impl Replacement {
             }
             Reason::Rewritten => {
                 let error =
-                    StorageError::Damaged("the state database was rewritten, and the node must start from it".into());
+                    StorageError::Corrupt("the state database was rewritten, and the node must start from it".into());
                 plan.steps.push_back(Task::State(StateTask::Exit(error)));
             }
             Reason::Corrupt => {

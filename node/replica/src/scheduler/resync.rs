@@ -62,7 +62,7 @@ impl Resync {
         if let Some(record) = &self.overdue
             && !cx.replica.awaited().is_empty()
         {
-            return Some(Reason::Rebuild(StorageError::Damaged(format!("no other replica has {record}"))));
+            return Some(Reason::Rebuild(StorageError::Corrupt(format!("no other replica has {record}"))));
         }
         if cx.replica.is_state_usable() { None } else { self.corruption.take().map(Reason::Rebuild) }
     }

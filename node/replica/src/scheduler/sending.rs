@@ -110,8 +110,8 @@ impl Sending {
     }
 
     /// Whether the database was found intact within this time. If not, it is checked now, as for a backup that nobody takes.
-    pub(super) fn check_database(&mut self, cx: &Context, within_ms: u64) -> bool {
-        let is_intact = self.sealed_ms.is_some_and(|at_ms| cx.now_ms - at_ms < within_ms);
+    pub(super) fn check_database(&mut self, cx: &Context, timeout_ms: u64) -> bool {
+        let is_intact = self.sealed_ms.is_some_and(|at_ms| cx.now_ms - at_ms < timeout_ms);
         if !is_intact && self.frozen.is_none() {
             self.backup.get_or_insert((Ticket::OWN, cx.now_ms));
         }

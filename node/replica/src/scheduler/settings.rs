@@ -1,12 +1,12 @@
 //! What a host tells a scheduler at its start.
 
-use raftdeck_placement::Steward;
+use raftdeck_placement::Reconciler;
 use raftdeck_raft::{Config, GroupId};
 
 use super::{budget::Budget, space::SnapshotGate};
 use crate::{
     config::ConfigSources,
-    group::{Guard, Retention},
+    group::{Guard, LogCompaction},
 };
 
 #[derive(Clone, Debug)]
@@ -15,7 +15,7 @@ pub struct Settings {
     pub has_other_groups: bool,
     pub raft: Config,
     pub tick_ms: u64,
-    pub retention: Retention,
+    pub compaction: LogCompaction,
     pub guard: Guard,
     /// Without it, finished jobs are kept by the default settings.
     pub config: Option<ConfigSources>,
@@ -25,8 +25,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub(super) fn steward(&self) -> Steward {
-        Steward::new(self.group, self.raft.election_ticks_min.into())
+    pub(super) fn reconciler(&self) -> Reconciler {
+        Reconciler::new(self.group, self.raft.election_ticks_min.into())
     }
 }
 

@@ -31,20 +31,20 @@ pub struct SnapshotGate(Arc<AtomicBool>);
 
 /// Lets one group receive a snapshot, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Turn(Option<SnapshotGate>);
+pub(super) struct Permit(Option<SnapshotGate>);
 
-impl Turn {
-    pub(super) fn take(cx: &Context, snapshot_bytes: u64) -> Option<Turn> {
+impl Permit {
+    pub(super) fn take(cx: &Context, snapshot_bytes: u64) -> Option<Permit> {
         if snapshot_bytes <= cx.disk.limit_bytes / SMALL_SNAPSHOTS {
-            return Some(Turn(None));
+            return Some(Permit(None));
         }
         let gate = &cx.settings.snapshot_gate;
         let was_taken = gate.0.swap(true, Ordering::AcqRel);
-        if was_taken { None } else { Some(Turn(Some(gate.clone()))) }
+        if was_taken { None } else { Some(Permit(Some(gate.clone()))) }
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         if let Some(gate) = &self.0 {
             gate.0.store(false, Ordering::Release);

@@ -71,7 +71,7 @@ impl StateWrites {
         (changes.is_some() || may_delete).then(|| StateTask::Write {
             changes,
             is_disk_low,
-            deleted_bytes_max: cx.settings.retention.deleted_bytes_max,
+            deleted_bytes_max: cx.settings.compaction.deleted_bytes_max,
             rules: Arc::clone(&cx.retention_rules),
             finds_expired: cx.leads_with_all_entries(),
         })

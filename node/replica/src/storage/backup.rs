@@ -65,7 +65,7 @@ pub enum BackupError {
     #[error("it is truncated: {0}")]
     Truncated(String),
     #[error("it is damaged: {0}")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The directory that it is restored into has data.
@@ -203,14 +203,14 @@ pub fn read(
             Err(BackupError::Foreign) => {
                 Err(BackupError::Truncated(format!("it has {} of {groups} groups", group - 1)))
             }
-            Ok(header) if header.group != group => Err(BackupError::Damaged("its groups are not in order")),
+            Ok(header) if header.group != group => Err(BackupError::Corrupt("its groups are not in order")),
             header => header,
         }?;
         read_database(&mut file, &header, |at, part| take(GroupId(group), at, part))?;
         headers.push(header);
     }
     if file.read(&mut [0])? > 0 {
-        return Err(BackupError::Damaged("bytes follow the database"));
+        return Err(BackupError::Corrupt("bytes follow the database"));
     }
     Ok(headers)
 }
@@ -236,7 +236,7 @@ fn read_database(
         return Err(BackupError::Truncated(format!("it has {at} of {} bytes of the database", header.bytes)));
     }
     if hasher.finalize().as_bytes()[..16] != header.checksum[..] {
-        return Err(BackupError::Damaged("the database does not match its checksum"));
+        return Err(BackupError::Corrupt("the database does not match its checksum"));
     }
     Ok(())
 }
@@ -256,16 +256,16 @@ pub fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
     }
     let (length, sum) = rest.split_first_chunk().ok_or_else(truncated)?;
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-    let damaged = || BackupError::Damaged("its header does not match its checksum");
+    let corrupt = || BackupError::Corrupt("its header does not match its checksum");
     if length > HEADER_BYTES_MAX {
-        return Err(damaged());
+        return Err(corrupt());
     }
     let mut header = Vec::new();
     if file.by_ref().take(length as u64).read_to_end(&mut header)? < length {
         return Err(truncated());
     }
     if crc32fast::hash(&header).to_le_bytes() != *sum {
-        return Err(damaged());
+        return Err(corrupt());
     }
-    BackupHeader::decode(&header[..]).map_err(|_| damaged())
+    BackupHeader::decode(&header[..]).map_err(|_| corrupt())
 }

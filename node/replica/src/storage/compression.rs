@@ -15,8 +15,8 @@ pub(super) fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, StorageError> {
-    let damaged = |why| StorageError::Damaged(format!("{STATE}: {why}"));
+    let corrupt = |why| StorageError::Corrupt(format!("{STATE}: {why}"));
     // No checksum has covered the size in front of a payload yet. A byte stands for at most 255 others.
-    let (size, rest) = lz4_flex::block::uncompressed_size(compressed).map_err(damaged)?;
-    lz4_flex::block::decompress(rest, size.min(255 * rest.len())).map_err(damaged)
+    let (size, rest) = lz4_flex::block::uncompressed_size(compressed).map_err(corrupt)?;
+    lz4_flex::block::decompress(rest, size.min(255 * rest.len())).map_err(corrupt)
 }

@@ -34,10 +34,10 @@ pub(super) fn copy_rows(
     let mut broken = Vec::new();
     for (table, _) in copying.objects("table").map_err(&error)? {
         match copying.rows(&table, "") {
-            Err(error) if error.is_damage() && matches!(table.as_str(), "finished" | "payloads" | PIECES) => {
+            Err(error) if error.is_corruption() && matches!(table.as_str(), "finished" | "payloads" | PIECES) => {
                 broken.push(table);
             }
-            Err(error) if error.is_damage() && table == "live" && !live.is_empty() => copying.rest_of_live(live)?,
+            Err(error) if error.is_corruption() && table == "live" && !live.is_empty() => copying.rest_of_live(live)?,
             copied => copied?,
         }
     }
@@ -118,7 +118,7 @@ impl<'a> Copying<'a> {
     /// Copies one row, if there is one. Returns false if its page is unreadable.
     fn row(&self, table: &str, id: i64) -> Result<bool, StorageError> {
         match self.rows(table, &format!("where id = {id}")) {
-            Err(error) if error.is_damage() => Ok(false),
+            Err(error) if error.is_corruption() => Ok(false),
             copied => copied.map(|()| true),
         }
     }
@@ -182,7 +182,7 @@ impl<'a> Copying<'a> {
             let job = job.map_err(&error)?;
             let ids = piece_ids(job..=job);
             match self.rows(PIECES, &format!("where id between {} and {}", ids.start(), ids.end())) {
-                Err(error) if error.is_damage() => {}
+                Err(error) if error.is_corruption() => {}
                 copied => copied?,
             }
         }

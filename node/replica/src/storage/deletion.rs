@@ -177,7 +177,7 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
     let mut all = expiries::read(tx)?;
     let mut is_complete = true;
     let mut has_advanced = false;
-    for expiries::Progress { expiry, after_seq } in &mut all {
+    for expiries::ExpiryCursor { expiry, after_seq } in &mut all {
         let mut sweep = Sweep {
             after_seq: *after_seq,
             matches: &|queue, _| expiry.queues.contains(queue),

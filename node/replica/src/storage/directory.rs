@@ -181,8 +181,8 @@ impl Directory {
     /// # Errors
     /// The directory cannot be read, or the disk fails.
     pub fn give_to_owner(&self) -> io::Result<()> {
-        let mut folders = self.path.ancestors().take(2).filter_map(|folder| fs::metadata(folder).ok());
-        let Some(owner) = folders.find(|folder| folder.uid() != ROOT_USER) else { return Ok(()) };
+        let mut directories = self.path.ancestors().take(2).filter_map(|directory| fs::metadata(directory).ok());
+        let Some(owner) = directories.find(|directory| directory.uid() != ROOT_USER) else { return Ok(()) };
         let mut paths = fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
         paths.extend([self.id_file.clone(), self.generation_file(), self.path.clone()]);
         for path in paths {
@@ -449,8 +449,8 @@ mod tests {
 
     #[test]
     fn every_connection_flushes_the_drive() {
-        let folder = tempfile::tempdir().unwrap();
-        let conn = Directory::open(&folder.path().join("data")).unwrap().connect(LOG).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let conn = Directory::open(&directory.path().join("data")).unwrap().connect(LOG).unwrap();
         let flags =
             || ["fullfsync", "checkpoint_fullfsync"].map(|flag| conn.pragma_query_value(None, flag, |row| row.get(0)));
         assert_eq!(flags(), [Ok(true), Ok(true)]);
@@ -461,8 +461,8 @@ mod tests {
     /// The caller must find the damage itself, to know which file has it.
     #[test]
     fn connecting_does_not_read_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join(LOG), [0xff; 4096]).unwrap();
-        Directory::open(folder.path()).unwrap().connect(LOG).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(LOG), [0xff; 4096]).unwrap();
+        Directory::open(directory.path()).unwrap().connect(LOG).unwrap();
     }
 }

@@ -19,7 +19,7 @@ pub enum StorageError {
     Io { file: &'static str, source: io::Error },
     /// A file does not have the content that was written to it.
     #[error("damaged: {0}")]
-    Damaged(String),
+    Corrupt(String),
     /// One record of the state database cannot be read. A peer may have a good copy.
     #[error("damaged: {1}")]
     CorruptRecord(Record, String),
@@ -49,7 +49,7 @@ impl StorageError {
         move |source| match source.sqlite_error_code() {
             Some(rusqlite::ErrorCode::DatabaseBusy | rusqlite::ErrorCode::DatabaseLocked) => StorageError::InUse(file),
             Some(rusqlite::ErrorCode::NotADatabase | rusqlite::ErrorCode::DatabaseCorrupt) => {
-                StorageError::Damaged(format!("{file}: {source}"))
+                StorageError::Corrupt(format!("{file}: {source}"))
             }
             _ => StorageError::Sqlite { file, source },
         }
@@ -62,8 +62,10 @@ impl StorageError {
     /// Names the record that was being read, if this error is damage.
     pub(super) fn in_record(self, record: Record) -> StorageError {
         match self {
-            StorageError::Damaged(why) => StorageError::CorruptRecord(record, why),
-            StorageError::Sqlite { .. } if self.is_damage() => StorageError::CorruptRecord(record, self.to_string()),
+            StorageError::Corrupt(why) => StorageError::CorruptRecord(record, why),
+            StorageError::Sqlite { .. } if self.is_corruption() => {
+                StorageError::CorruptRecord(record, self.to_string())
+            }
             other => other,
         }
     }
@@ -72,12 +74,12 @@ impl StorageError {
     #[must_use]
     pub fn in_group(self, group: GroupId) -> StorageError {
         match self {
-            StorageError::Damaged(why) if why.starts_with(STATE) => StorageError::Damaged(name_in(group, &why)),
+            StorageError::Corrupt(why) if why.starts_with(STATE) => StorageError::Corrupt(name_in(group, &why)),
             StorageError::CorruptRecord(record, why) if why.starts_with(STATE) => {
                 StorageError::CorruptRecord(record, name_in(group, &why))
             }
-            StorageError::Sqlite { file: STATE, .. } if self.is_damage() => {
-                StorageError::Damaged(name_in(group, &self.to_string()))
+            StorageError::Sqlite { file: STATE, .. } if self.is_corruption() => {
+                StorageError::Corrupt(name_in(group, &self.to_string()))
             }
             other => other,
         }
@@ -101,10 +103,10 @@ impl StorageError {
     /// Whether the content of a file is damaged. Other errors are failures of the disk, or concern the files of another
     /// node.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
-            StorageError::Damaged(_) | StorageError::CorruptRecord(..) => true,
-            StorageError::Sqlite { source, .. } => says_damage(source),
+            StorageError::Corrupt(_) | StorageError::CorruptRecord(..) => true,
+            StorageError::Sqlite { source, .. } => says_corruption(source),
             StorageError::Io { .. }
             | StorageError::Replaced(_)
             | StorageError::OtherNode { .. }
@@ -117,7 +119,7 @@ impl StorageError {
 }
 
 /// Whether an error of SQLite means that the file is damaged. Otherwise the disk or the process is at fault.
-fn says_damage(error: &rusqlite::Error) -> bool {
+fn says_corruption(error: &rusqlite::Error) -> bool {
     use rusqlite::{ErrorCode as Code, ffi};
     let rusqlite::Error::SqliteFailure(failure, _) = error else {
         return true; // A value of another type than was written.
@@ -157,7 +159,7 @@ impl From<tokio_rusqlite::Error<StorageError>> for StorageError {
     fn from(error: tokio_rusqlite::Error<StorageError>) -> StorageError {
         match error {
             tokio_rusqlite::Error::Error(error) => error,
-            other => StorageError::Damaged(format!("the storage thread ended: {other}")),
+            other => StorageError::Corrupt(format!("the storage thread ended: {other}")),
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio_rusqlite::{
 
 use super::transaction::{Database, Transaction};
 
-pub(super) struct Progress {
+pub(super) struct ExpiryCursor {
     pub(super) expiry: Expiry,
     /// No job of these queues is left up to this position in the order of finishing.
     pub(super) after_seq: i64,
@@ -37,19 +37,19 @@ pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
     let mut all = read(tx)?;
     for new in &records.expiries {
         match all.iter_mut().find(|known| known.expiry.queues == new.queues) {
-            Some(Progress { expiry, .. }) => {
+            Some(ExpiryCursor { expiry, .. }) => {
                 expiry.through_seq = expiry.through_seq.max(new.through_seq);
                 expiry.before_ms = expiry.before_ms.max(new.before_ms);
             }
-            None => all.push(Progress { expiry: new.clone(), after_seq: 0 }),
+            None => all.push(ExpiryCursor { expiry: new.clone(), after_seq: 0 }),
         }
     }
     replace(tx, &all)
 }
 
-pub(super) fn replace(tx: &Transaction<'_>, all: &[Progress]) -> rusqlite::Result<()> {
+pub(super) fn replace(tx: &Transaction<'_>, all: &[ExpiryCursor]) -> rusqlite::Result<()> {
     tx.execute("delete from expiries", [])?;
-    for Progress { expiry, after_seq } in all {
+    for ExpiryCursor { expiry, after_seq } in all {
         let record = encode_record(expiry);
         tx.execute("insert into expiries values (?, ?, ?)", params![record, checksum(&record, *after_seq), after_seq])?;
     }
@@ -57,14 +57,14 @@ pub(super) fn replace(tx: &Transaction<'_>, all: &[Progress]) -> rusqlite::Resul
 }
 
 /// A corrupt row is left out. It could delete any job, and the next entry for its queues replaces it.
-pub(super) fn read(db: &impl Database) -> rusqlite::Result<Vec<Progress>> {
+pub(super) fn read(db: &impl Database) -> rusqlite::Result<Vec<ExpiryCursor>> {
     if !are_logged(db)? {
         return Ok(Vec::new());
     }
     let intact = |row: &Row<'_>| {
         let (record, crc, after_seq): (Vec<u8>, u32, i64) = row.try_into().ok()?;
         let expiry = decode_record(&record).ok()?;
-        (crc == checksum(&record, after_seq)).then_some(Progress { expiry, after_seq })
+        (crc == checksum(&record, after_seq)).then_some(ExpiryCursor { expiry, after_seq })
     };
     db.with_statement("select expiry, crc, after_seq from expiries", |select| {
         select.query_map([], |row| Ok(intact(row)))?.filter_map(Result::transpose).collect()
@@ -72,7 +72,7 @@ pub(super) fn read(db: &impl Database) -> rusqlite::Result<Vec<Progress>> {
 }
 
 /// The position up to which no job of these queues is left.
-pub(super) fn after_seq(all: &[Progress], queues: &Queues) -> i64 {
+pub(super) fn after_seq(all: &[ExpiryCursor], queues: &Queues) -> i64 {
     all.iter().find(|known| known.expiry.queues == *queues).map_or(0, |known| known.after_seq)
 }
 

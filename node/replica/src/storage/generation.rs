@@ -4,7 +4,7 @@
 //! *generation*, in two files: one inside the directory and one beside it. It advances the counter at each start, and once a
 //! second while its log or term changes. A directory whose generation is below the one beside it is an old copy.
 //!
-//! Law: the file inside is durable before the one beside it is written. So a crash, a failed write or a corrupt file never
+//! Invariant: the file inside is durable before the one beside it is written. So a crash, a failed write or a corrupt file never
 //! makes a current directory look old.
 //!
 //! Two kinds of copies are not detected here: one that is restored together with the file beside it, such as a snapshot of a

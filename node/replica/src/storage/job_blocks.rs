@@ -35,7 +35,7 @@ pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
 fn read_block(row: &Row<'_>) -> Result<Block, StorageError> {
     let (record, crc): (_, u32) = (blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?);
     let block = (crc == crc32fast::hash(record)).then(|| Block::decode(record).ok()).flatten();
-    block.ok_or_else(|| StorageError::Damaged(format!("{STATE}: a block of jobs cannot be read")))
+    block.ok_or_else(|| StorageError::Corrupt(format!("{STATE}: a block of jobs cannot be read")))
 }
 
 /// A snapshot may come from a release without this table.
@@ -63,7 +63,7 @@ pub(super) fn read_live<T>(
         let bounds = vec![Value::Integer(from), Value::Integer(until)];
         let found = if from < until { read_with(conn, sql, bounds, read_job)? } else { Vec::new() };
         if found.iter().any(|job| !(from..until).contains(&job.id.0.cast_signed())) {
-            return Err(StorageError::Damaged(format!("{STATE}: the record of a job is in the row of another")));
+            return Err(StorageError::Corrupt(format!("{STATE}: the record of a job is in the row of another")));
         }
         if let Some(last) = found.last() {
             from = last.id.0.cast_signed() + 1;
@@ -86,7 +86,7 @@ pub(super) fn check(conn: &Connection) -> Result<(), StorageError> {
         let bounds = [ids.start, ids.end].map(|id| Value::Integer(id.cast_signed())).into();
         let jobs = read_with(conn, "select record, crc from live where id >= ? and id < ?", bounds, read_job)?;
         if jobs.iter().map(raftdeck_jobs::Job::digest).fold(0, u64::wrapping_add) != block.digest() {
-            return Err(StorageError::Damaged(format!("{STATE}: the block of the jobs {ids:?} is out of date")));
+            return Err(StorageError::Corrupt(format!("{STATE}: the block of the jobs {ids:?} is out of date")));
         }
     }
     Ok(())
@@ -123,7 +123,7 @@ mod tests {
                 (self.machine.take_changes(), LogStart { index: Index(index), ..LogStart::default() });
             StateStore::new("x").write(&mut self.conn, &changes, &start).unwrap();
             self.machine.persisted(&changes);
-            self.machine.leave_to_disk(&changes, 0);
+            self.machine.evict(&changes, 0);
         }
 
         fn blocks(&self) -> i64 {
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_machine_from_blocks_goes_on_as_the_one_that_wrote_them() {
-        let (mut own, mut most_blocks) = (Written::new(), 0);
+        let (mut own, mut blocks_max) = (Written::new(), 0);
         for step in 0..150_u64 {
             let op = match digest(&step) % 8 {
                 0..3 => submit(1 + digest(&(step, 1)) % 100, step),
@@ -166,13 +166,13 @@ mod tests {
             own.step(op);
             assert_eq!(restored.state_hash(), own.machine.state_hash(), "step {step}");
             check(&own.conn).unwrap();
-            most_blocks = most_blocks.max(own.blocks());
+            blocks_max = blocks_max.max(own.blocks());
         }
-        assert!(most_blocks > 5, "{most_blocks}");
+        assert!(blocks_max > 5, "{blocks_max}");
     }
 
     #[test]
-    fn a_start_reads_the_blocks_and_without_sound_ones_the_records() {
+    fn a_start_reads_the_blocks_and_without_healthy_ones_the_records() {
         let filled = || {
             let mut own = Written::new();
             (0..8).for_each(|seed| own.step(submit(50, seed)));
@@ -180,10 +180,10 @@ mod tests {
             assert_eq!(own.blocks(), 6);
             own
         };
-        for damage in ["update live set crc = 0 where id < 384", "update blocks set crc = 0 where first_id = 128"] {
+        for corruption in ["update live set crc = 0 where id < 384", "update blocks set crc = 0 where first_id = 128"] {
             let own = filled();
-            own.conn.execute_batch(damage).unwrap();
-            assert_eq!(own.restored().state_hash(), own.machine.state_hash(), "{damage}");
+            own.conn.execute_batch(corruption).unwrap();
+            assert_eq!(own.restored().state_hash(), own.machine.state_hash(), "{corruption}");
         }
         let mut own = filled();
         own.conn.execute_batch("update live set id = 1 << 40 where id = 400").unwrap();
@@ -193,7 +193,7 @@ mod tests {
         own.conn.execute_batch("create temp table old as select * from blocks").unwrap();
         own.step(claim(5));
         own.conn.execute_batch("insert or replace into blocks select * from old").unwrap();
-        assert!(check(&own.conn).unwrap_err().is_damage());
+        assert!(check(&own.conn).unwrap_err().is_corruption());
         assert_eq!(own.restored().state_hash(), own.machine.state_hash(), "blocks that are out of date");
     }
 }

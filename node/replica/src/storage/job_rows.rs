@@ -46,7 +46,7 @@ pub(super) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a,
     let id = vec![Value::Integer(job.id.0.cast_signed())];
     match read_with(db, "select record, crc from live where id = ?", id, read_job)?.pop() {
         Some(stored) if !stored.lacks_notes() => Ok(Cow::Owned(job.clone().with_notes_of(&stored))),
-        _ => Err(damaged(format!("the error and the history of job {} are missing", job.id))),
+        _ => Err(corrupt(format!("the error and the history of job {} are missing", job.id))),
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>
             stored.filter(|stored| stored.absent_bytes == 0).and_then(|stored| job.with_payload_of(&stored))
         }
     };
-    whole.map(Cow::Owned).ok_or_else(|| damaged(format!("the payload of job {} is missing or altered", job.id)))
+    whole.map(Cow::Owned).ok_or_else(|| corrupt(format!("the payload of job {} is missing or altered", job.id)))
 }
 
 /// Reads the columns `record` and `crc`, and the payload of a head.
@@ -81,12 +81,12 @@ pub(super) fn read_whole(conn: &Connection, row: &Row<'_>) -> Result<Job, Storag
 pub(super) fn read_job(row: &Row<'_>) -> Result<Job, StorageError> {
     let (record, crc): (_, u32) = (blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?);
     if crc != crc32fast::hash(record) {
-        return Err(damaged("a job's record does not match its checksum"));
+        return Err(corrupt("a job's record does not match its checksum"));
     }
     match record {
-        [HEAD, head @ ..] => Job::decode_head(head).map_err(damaged),
-        [COMPRESSED, compressed @ ..] => Job::decode(&decompress(compressed)?).map_err(damaged),
-        _ => Job::decode(record).map_err(damaged),
+        [HEAD, head @ ..] => Job::decode_head(head).map_err(corrupt),
+        [COMPRESSED, compressed @ ..] => Job::decode(&decompress(compressed)?).map_err(corrupt),
+        _ => Job::decode(record).map_err(corrupt),
     }
 }
 
@@ -97,6 +97,6 @@ pub(super) fn plain_record<'a>(row: &'a Row<'_>) -> Option<&'a [u8]> {
     (is_plain && row.get(1).ok() == Some(crc32fast::hash(record))).then_some(record)
 }
 
-fn damaged(why: impl std::fmt::Display) -> StorageError {
-    StorageError::Damaged(format!("{STATE}: {why}"))
+fn corrupt(why: impl std::fmt::Display) -> StorageError {
+    StorageError::Corrupt(format!("{STATE}: {why}"))
 }

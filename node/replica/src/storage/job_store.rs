@@ -66,7 +66,7 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
     for id in withdrawn.jobs.iter().map(|id| id.0.cast_signed()) {
         let sql = "select record, crc from finished where id = ?";
         match read_with(tx, sql, vec![Value::Integer(id)], read_job) {
-            Err(error) if error.is_damage() => corrupt.push(JobId(id.cast_unsigned())),
+            Err(error) if error.is_corruption() => corrupt.push(JobId(id.cast_unsigned())),
             read => records.extend(read?),
         }
         tx.execute("delete from live where id = ?", [id]).map_err(StorageError::sqlite(STATE))?;
@@ -93,7 +93,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
         let job = match job_rows::with_notes(tx, job) {
-            Err(error) if error.is_damage() => Cow::Borrowed(&**job),
+            Err(error) if error.is_corruption() => Cow::Borrowed(&**job),
             completed => completed?,
         };
         let job = &*job;
@@ -106,7 +106,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
         };
         let record = if is_apart { job_rows::write_head(tx, layout, job) } else { job_rows::whole_record(tx, job) };
         let record = match record {
-            Err(error) if error.is_damage() => job_rows::head(job),
+            Err(error) if error.is_corruption() => job_rows::head(job),
             record => record?,
         };
         if !is_apart && Some(id) <= last_payload {
@@ -183,7 +183,9 @@ pub(super) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError
     let mut rows = statement.query([]).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
         match read_whole(conn, row) {
-            Err(why) if why.is_damage() => corrupt.push(JobId(row.get::<_, i64>(2).map_err(&error)?.cast_unsigned())),
+            Err(why) if why.is_corruption() => {
+                corrupt.push(JobId(row.get::<_, i64>(2).map_err(&error)?.cast_unsigned()));
+            }
             read => drop(read?),
         }
     }
@@ -258,7 +260,7 @@ mod tests {
             let changes = machine.take_changes();
             commit(&conn, &changes.records);
             machine.persisted(&changes);
-            machine.leave_to_disk(&changes, 0);
+            machine.evict(&changes, 0);
         };
         step(Op::Submit(Submit::of(jobs)), None);
         assert_eq!(number("select count(*) from payloads"), 0, "a member of an earlier release may need this database");
@@ -271,7 +273,7 @@ mod tests {
         assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload, payload);
         assert_eq!((number("select count(*) from payloads"), check(&conn).unwrap().1), (99, 1));
         conn.execute_batch("update payloads set bytes = x'00ff' where id = 2").unwrap();
-        assert!(check(&conn).unwrap_err().is_damage());
+        assert!(check(&conn).unwrap_err().is_corruption());
     }
 
     #[test]

@@ -189,7 +189,7 @@ impl LogRead {
 
     /// Records damage; returns any other error.
     fn note_damage(&mut self, error: StorageError) -> Result<(), StorageError> {
-        if !error.is_damage() {
+        if !error.is_corruption() {
             return Err(error);
         }
         self.trouble.get_or_insert(error.to_string());
@@ -279,7 +279,7 @@ fn scan(
     for _ in 0..if has_places(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
         let began = from;
         match read_entries(conn, first, &mut open, &mut from) {
-            Err(error) if error.is_damage() => trouble = trouble.or(Some(error.to_string())),
+            Err(error) if error.is_corruption() => trouble = trouble.or(Some(error.to_string())),
             done => {
                 done?;
                 break;
@@ -325,7 +325,7 @@ fn check_file(conn: &Connection, wanted: usize) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let check: String = conn.query_row("pragma quick_check(1)", [], |r| r.get(0)).map_err(&error)?;
     if check != "ok" {
-        return Err(StorageError::Damaged(format!("{LOG}: {check}")));
+        return Err(StorageError::Corrupt(format!("{LOG}: {check}")));
     }
     let found = conn.query_row("select count(*) from hard", [], |r| r.get::<_, u32>(0)).map_err(&error)? as usize;
     if found == 0 || found == wanted { Ok(()) } else { Err(StorageError::Groups { found, wanted }) }
@@ -345,7 +345,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
         conn.query_row("select count(*) from pragma_table_info('identity')", [], |r| r.get(0)).map_err(&error)?;
     if columns < 8 {
         if format.is_some_and(|format| format != 1) {
-            return Err(StorageError::Damaged(format!("{LOG}: its format is {format:?}, its tables are of format 1")));
+            return Err(StorageError::Corrupt(format!("{LOG}: its format is {format:?}, its tables are of format 1")));
         }
         // The owner is checked before anything is written.
         if format.is_some() {
@@ -363,7 +363,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
         return Err(StorageError::Format { file: LOG, found: format, newest: FORMAT });
     }
     if crc != i64::from(owner.checksum(format)) {
-        return Err(StorageError::Damaged(format!("{LOG}: its owner's row does not match its checksum")));
+        return Err(StorageError::Corrupt(format!("{LOG}: its owner's row does not match its checksum")));
     }
     is_ours(&owner, wanted)?;
     read.owner = Some(owner);
@@ -428,12 +428,12 @@ fn read_hard(conn: &Connection, group: GroupId) -> Result<Option<HardState>, Sto
     match row.optional().map_err(StorageError::sqlite(LOG))? {
         None => Ok(None),
         Some((hard, crc)) if crc == i64::from(hard_checksum(group, hard)) => Ok(Some(hard)),
-        Some(_) => Err(StorageError::Damaged("the stored term and vote do not match their checksum".into())),
+        Some(_) => Err(StorageError::Corrupt("the stored term and vote do not match their checksum".into())),
     }
 }
 
 fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>, StorageError> {
-    let damaged = || StorageError::Damaged("the stored start of the log does not match its checksum".into());
+    let corrupt = || StorageError::Corrupt("the stored start of the log does not match its checksum".into());
     let select = "select idx, term, chain, membership, crc from starts where grp = ?";
     let row = conn.query_row(select, [signed(group.0)], |r| {
         let number = |column| r.get::<_, i64>(column).map(i64::cast_unsigned);
@@ -442,10 +442,10 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>
     let Some((index, term, chain, membership, crc)) = row.optional().map_err(StorageError::sqlite(LOG))? else {
         return Ok(None);
     };
-    let chain = Chain(chain.try_into().map_err(|_| damaged())?);
-    let membership = membership_from(&membership).ok_or_else(damaged)?;
+    let chain = Chain(chain.try_into().map_err(|_| corrupt())?);
+    let membership = membership_from(&membership).ok_or_else(corrupt)?;
     let beginning = Beginning { start: LogStart { index, term, membership }, chain };
-    if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(damaged()) }
+    if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(corrupt()) }
 }
 
 /// Goes through the rows from a key on, and advances that key. A group is closed at its first entry that is missing or corrupt.
@@ -494,17 +494,17 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
     let raw = Raw { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload: Cow::Owned(payload) };
     let expected = end.last.next();
     if index != expected {
-        return Err(StorageError::Damaged(format!("entry {expected} is missing")));
+        return Err(StorageError::Corrupt(format!("entry {expected} is missing")));
     }
     if row.get::<_, i64>(4).map_err(&error)? != i64::from(raw.checksum(group.0)) {
-        return Err(StorageError::Damaged(format!("entry {expected} does not match its checksum")));
+        return Err(StorageError::Corrupt(format!("entry {expected} does not match its checksum")));
     }
     let chain = end.chain.then(&raw);
     let fits = chain.0 == row.get::<_, Vec<u8>>(5).map_err(&error)?[..];
     if !fits {
-        return Err(StorageError::Damaged(format!("entry {expected} does not follow from the one before it")));
+        return Err(StorageError::Corrupt(format!("entry {expected} does not follow from the one before it")));
     }
-    let unknown = || StorageError::Damaged(format!("entry {expected} is of a kind that cannot be read"));
+    let unknown = || StorageError::Corrupt(format!("entry {expected} is of a kind that cannot be read"));
     read.entries.push(raw.decode().ok_or_else(unknown)?);
     read.chains.push(chain);
     read.rows.push(own);

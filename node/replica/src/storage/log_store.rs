@@ -1,6 +1,6 @@
 //! Writes the log, term and vote of each group to `log.db`.
 //!
-//! Laws:
+//! Invariants:
 //! - [`LogStore::append`] returns when everything it was given is on disk; it is one transaction, whatever the number of
 //!   writes and groups. The mark is written too, and durable if term, vote or damage changed;
 //! - the stored log is a start and the entries after it, without a gap. Rows up to the start may stay for a while, see `log_rows`.
@@ -208,7 +208,7 @@ impl LogStore {
 
     /// Deletes the log of a group whose replica has moved away, and returns its term and vote, which stay.
     ///
-    /// The replica counts as damaged from now on: it does not vote until a leader has refilled it. So a deletion can never lose
+    /// The replica counts as damaged from now on: it does not vote until a leader has resynced it. So a deletion can never lose
     /// a committed entry, even if this node is wrong about the move.
     ///
     /// # Errors
@@ -293,7 +293,7 @@ fn end_at(
     stored: &Stored,
     index: Index,
 ) -> Result<LogEnd, StorageError> {
-    let missing = || StorageError::Damaged(format!("entry {index} is missing"));
+    let missing = || StorageError::Corrupt(format!("entry {index} is missing"));
     find_end(db, rows, group, stored, index)?.ok_or_else(missing)
 }
 
@@ -315,7 +315,7 @@ fn find_end(
         .map_err(StorageError::sqlite(LOG))?;
     let Some((term, chain)) = row else { return Ok(None) };
     let chain = <[u8; 16]>::try_from(chain)
-        .map_err(|_| StorageError::Damaged(format!("the chain of entry {index} has the wrong length")))?;
+        .map_err(|_| StorageError::Corrupt(format!("the chain of entry {index} has the wrong length")))?;
     let hard = HardState::default();
     Ok(Some(LogEnd { last: index, last_term: Term(term.cast_unsigned()), chain: Chain(chain), hard }))
 }

@@ -90,11 +90,11 @@ impl Merge<'_> {
             let Some(head) = &base.head else { continue };
             match self.build(base, head, &sources, &logs, &opened.found.storage_id) {
                 Ok(installed) => return self.replace_state().map(|()| installed),
-                Err(error) if error.is_damage() => first_failure = first_failure.or(Some(error)),
+                Err(error) if error.is_corruption() => first_failure = first_failure.or(Some(error)),
                 Err(error) => return Err(error),
             }
         }
-        Err(first_failure.unwrap_or_else(|| StorageError::Damaged("no directory has a readable state database".into())))
+        Err(first_failure.unwrap_or_else(|| StorageError::Corrupt("no directory has a readable state database".into())))
     }
 
     fn read_log(&self, directory: &dyn Files) -> Result<LogRead, StorageError> {
@@ -102,7 +102,7 @@ impl Merge<'_> {
         let log = read_any_log(&mut self.scratch.connect(ASIDE)?, self.group)?;
         match &log.owner {
             Some(owner) if owner.identity.cluster_id != self.identity.cluster_id => {
-                Err(StorageError::Damaged(format!("one of the directories belongs to {}", owner.identity)))
+                Err(StorageError::Corrupt(format!("one of the directories belongs to {}", owner.identity)))
             }
             _ => Ok(log),
         }
@@ -156,7 +156,7 @@ impl Merge<'_> {
         let merged = Merged::open(self.scratch, (self.group, INSTALLING), tail)?;
         let applied = merged.end.index;
         if !continues(own_log, &merged.end) {
-            return Err(StorageError::Damaged(format!("its log does not continue the state as of entry {applied}")));
+            return Err(StorageError::Corrupt(format!("its log does not continue the state as of entry {applied}")));
         }
         let live_jobs = merged.close(storage_id)?.service().jobs.live_count();
         Ok(Installed { applied, live_jobs, corrupt_jobs })

@@ -1,7 +1,7 @@
 //! Decides how a node starts from the files in its data directory.
 //!
 //! A node whose disk lost acknowledged entries still starts, but *damaged*: it does not vote until a leader has
-//! refilled its log ([`raftdeck_raft::Damage`] says why that is safe). The damage is stored beside term and vote.
+//! resynced its log ([`raftdeck_raft::Damage`] says why that is safe). The damage is stored beside term and vote.
 //!
 //! | files | how the node starts |
 //! |---|---|
@@ -101,7 +101,7 @@ pub struct Opened {
 
 /// The state database as it was found, or why it cannot be used.
 pub(super) enum State {
-    Sound(Connection, Box<StateRead>),
+    Healthy(Connection, Box<StateRead>),
     Corrupt(String),
 }
 
@@ -277,7 +277,7 @@ fn carry_out_state(
     state: Option<State>,
 ) -> Result<OpenedGroup, StorageError> {
     let (state, machine) = match state {
-        Some(State::Sound(conn, read)) if plan.keeps_state => (conn, read.machine),
+        Some(State::Healthy(conn, read)) if plan.keeps_state => (conn, read.machine),
         state => {
             if state.map(drop).is_some() {
                 put_state_aside(files)?;
@@ -375,12 +375,12 @@ pub(super) fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<
     let name = name_in(group, STATE);
     let mut conn = files.connect(STATE)?;
     match state_store::read(&mut conn) {
-        Ok(read) if read.owner.as_deref().is_none_or(|owner| owner == id) => Ok(State::Sound(conn, Box::new(read))),
+        Ok(read) if read.owner.as_deref().is_none_or(|owner| owner == id) => Ok(State::Healthy(conn, Box::new(read))),
         Ok(read) if read.owner.as_deref().is_some_and(|owner| differs_in_one_byte(owner, id)) => {
             Ok(State::Corrupt(format!("{name}: its storage id is altered")))
         }
         Ok(_) => Err(StorageError::Replaced(format!("{name} belongs to another storage id than log.db"))),
-        Err(error) if error.is_damage() => Ok(State::Corrupt(error.in_group(group).to_string())),
+        Err(error) if error.is_corruption() => Ok(State::Corrupt(error.in_group(group).to_string())),
         Err(error) => Err(error),
     }
 }
@@ -398,8 +398,8 @@ pub(super) fn plan_group(
     mark: &LogEnd,
     state: &State,
 ) -> Result<Plan, StorageError> {
-    if let State::Sound(_, sound) = state
-        && let Some(position) = &sound.position
+    if let State::Healthy(_, healthy) = state
+        && let Some(position) = &healthy.position
         && read.trouble.is_some()
         && read.owner.is_some()
         && position.start.index >= read.end().last
@@ -408,7 +408,7 @@ pub(super) fn plan_group(
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(StorageError::sqlite(LOG))?;
         match prepare(&conn, LOG, "FULL").and_then(|()| read_after(&conn, group, position.start.clone(), read)) {
             Ok(rest) if !rest.entries.is_empty() => return Ok(plan(&rest, mark, state)),
-            Err(error) if !error.is_damage() => return Err(error),
+            Err(error) if !error.is_corruption() => return Err(error),
             Ok(_) | Err(_) => {}
         }
     }
@@ -443,7 +443,7 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             plan.begin_empty(why);
             lost = Some(mark.last.max(end));
         }
-        State::Sound(_, state) => {
+        State::Healthy(_, state) => {
             let applied = Index(state.machine.applied());
             let leads_there = match (&state.position, read.term_at(applied)) {
                 (Some(position), Some(term)) => position.start.term == term,
@@ -501,8 +501,8 @@ impl Plan {
     /// The promise is as old as the last generation, so it may lack the last second of the stand-in, or more after a power cut.
     fn inherit(&mut self, promise: &Promise, state: &State, node: NodeId) {
         let applied = match state {
-            State::Sound(_, state) if self.keeps_state => state.position.as_ref(),
-            State::Sound(..) | State::Corrupt(_) => None,
+            State::Healthy(_, state) if self.keeps_state => state.position.as_ref(),
+            State::Healthy(..) | State::Corrupt(_) => None,
         };
         let committed = &applied.map_or(&self.beginning.start, |position| &position.start).membership;
         let counts_any_directory = |members: &Membership| {

@@ -125,7 +125,7 @@ pub(super) fn read(db: &impl Database, job: JobId) -> Result<Option<Bytes>, Stor
 
 fn join(db: &impl Database, job: i64, first: &[u8], count: u8) -> Result<Vec<u8>, StorageError> {
     if !db.has_table(PIECES).map_err(StorageError::sqlite(STATE))? {
-        return Err(StorageError::Damaged(format!("{STATE}: the payload of job {job} has no pieces")));
+        return Err(StorageError::Corrupt(format!("{STATE}: the payload of job {job} has no pieces")));
     }
     let first_id = *piece_ids(job..=job).start();
     let bounds = vec![first_id.into(), (first_id + i64::from(count)).into()];

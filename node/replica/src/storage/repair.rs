@@ -106,7 +106,7 @@ pub(super) fn check_job(conn: &Connection, row: &Row<'_>) -> Result<Job, Storage
     let has_columns = !job.state.is_final()
         || (row.get(3) == Ok(job.state.number()) && has_text(4, &job.queue) && has_text(5, &job.handler));
     if row.get(2) != Ok(job.id.0.cast_signed()) || !has_columns {
-        return Err(StorageError::Damaged(format!("{STATE}: the row of job {} differs from its record", job.id)));
+        return Err(StorageError::Corrupt(format!("{STATE}: the row of job {} differs from its record", job.id)));
     }
     Ok(job)
 }
@@ -122,7 +122,7 @@ struct Remains {
 fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdict, StorageError> {
     let Some(remains) = read_remains(conn, id)? else { return Ok(Verdict::Healthy) };
     if remains.job.as_ref().is_some_and(|job| job.id != id) {
-        return Err(StorageError::Damaged(format!("{STATE}: the record of a job is in the row of another")));
+        return Err(StorageError::Corrupt(format!("{STATE}: the record of a job is in the row of another")));
     }
     let Some(copy) = copy.and_then(|copy| Job::decode(copy).ok()).filter(|copy| copy.id == id) else {
         return Ok(Verdict::Corrupt);
@@ -151,7 +151,7 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
 /// `None` if the job is healthy or is not there.
 fn read_remains(conn: &Connection, id: JobId) -> Result<Option<Remains>, StorageError> {
     let remains_of = |row: &Row<'_>| match check_job(conn, row) {
-        Err(error) if error.is_damage() => {
+        Err(error) if error.is_corruption() => {
             let bytes = blob(row, 0).unwrap_or_default().to_vec();
             Ok(Some(Remains { job: read_job(row).ok(), bytes, crc: row.get(1).ok() }))
         }

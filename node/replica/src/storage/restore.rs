@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     first_table::first_table,
-    group::{Command, Machine, founding, recovery},
+    group::{Command, Machine, bootstrap, recovery},
 };
 
 /// Indexes and ids that are left out: more than a cluster gives out in a week.
@@ -72,7 +72,7 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
         return Ok(vec![Membership::of(cluster.founders().map(|node| node.id))]);
     }
     let table = first_table(cluster)?;
-    Ok(table.groups().keys().map(|group| founding::founders(&table, *group, node)).collect())
+    Ok(table.groups().keys().map(|group| bootstrap::founders(&table, *group, node)).collect())
 }
 
 /// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
@@ -154,7 +154,7 @@ fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, Backu
     let read = state_store::read(&mut opened.state)?;
     opened.machine = read.machine;
     let position =
-        read.position.ok_or_else(|| StorageError::Damaged("the backup has no position in the log".into()))?;
+        read.position.ok_or_else(|| StorageError::Corrupt("the backup has no position in the log".into()))?;
     Ok(position.start.term)
 }
 
@@ -190,7 +190,7 @@ fn begin_at_state(
 pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
     let (_lock, reading) = Mark::open(files.mark()?, 1)?;
     let Reading::Found(marked) = reading else {
-        return Err(StorageError::Damaged("the mark cannot be read".into()));
+        return Err(StorageError::Corrupt("the mark cannot be read".into()));
     };
     let identity = owner(files)?;
     let (_log, reads) = open_log(files, 1, &identity, false)?;
@@ -202,11 +202,11 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
         plan.entries.last().map_or((plan.beginning.start.index, plan.beginning.start.term), |e| (e.index, e.term));
     if last == Index(0) || plan.lacks_state {
         let why = plan.why.unwrap_or_else(|| "it has no entries".into());
-        return Err(StorageError::Damaged(format!("nothing is left of the cluster: {why}")));
+        return Err(StorageError::Corrupt(format!("nothing is left of the cluster: {why}")));
     }
     let committed = match &state {
-        State::Sound(_, state) if plan.keeps_state => Index(state.machine.applied()),
-        State::Sound(..) | State::Corrupt(_) => Index(0),
+        State::Healthy(_, state) if plan.keeps_state => Index(state.machine.applied()),
+        State::Healthy(..) | State::Corrupt(_) => Index(0),
     };
     let members = plan.membership().members();
     Ok(Survivor { identity, last, last_term, committed, members, damage: plan.hard.damage })
@@ -218,7 +218,7 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     match open_log(files, 1, &unknown, false) {
         Err(StorageError::OtherNode { found, .. }) => Ok(found),
         Ok((_, mut reads)) => {
-            Err(StorageError::Damaged(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
+            Err(StorageError::Corrupt(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
         }
         Err(error) => Err(error),
     }
@@ -259,7 +259,7 @@ pub(super) fn apply(conn: &Connection, machine: &mut Machine, entry: &Entry) -> 
         EntryKind::Noop | EntryKind::Membership(_) => machine.apply_nothing(index),
         EntryKind::Command(bytes) => {
             let command = Command::decode(bytes);
-            let command = command.map_err(|e| StorageError::Damaged(format!("entry {index} cannot be read: {e}")))?;
+            let command = command.map_err(|e| StorageError::Corrupt(format!("entry {index} cannot be read: {e}")))?;
             state_store::supply(conn, machine, |machine| machine.absent(&command))?;
             let _ = machine.apply(index, &command); // No client waits for the answers.
         }

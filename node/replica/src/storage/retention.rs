@@ -36,7 +36,7 @@ pub(super) struct Rule<'a> {
 
 /// A row of the table `retention`.
 #[derive(Clone, Copy, Default)]
-struct Progress {
+struct RetentionRow {
     jobs: u64,
     after_seq: i64,
 }
@@ -70,7 +70,7 @@ pub(super) fn count_for(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlit
     if counts_for(&read_table(tx)?, settings) { Ok(()) } else { rebuild_table(tx, settings) }
 }
 
-fn counts_for(rows: &BTreeMap<String, Progress>, settings: &JobSettings) -> bool {
+fn counts_for(rows: &BTreeMap<String, RetentionRow>, settings: &JobSettings) -> bool {
     rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys())
 }
 
@@ -94,13 +94,13 @@ pub(super) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u
     Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
 }
 
-fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, Progress>> {
+fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, RetentionRow>> {
     if !db.has_table("retention")? {
         return Ok(BTreeMap::new());
     }
     db.with_statement("select queue, jobs, after_seq from retention", |select| {
         let rows = select.query_map([], |row| {
-            Ok((row.get(0)?, Progress { jobs: row.get::<_, i64>(1)?.cast_unsigned(), after_seq: row.get(2)? }))
+            Ok((row.get(0)?, RetentionRow { jobs: row.get::<_, i64>(1)?.cast_unsigned(), after_seq: row.get(2)? }))
         })?;
         rows.collect()
     })

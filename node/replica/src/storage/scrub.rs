@@ -81,7 +81,7 @@ fn check_index(conn: &Connection, job: &Job) -> Result<(), StorageError> {
     let found = conn.first_row(&sql, (job.state.number(), job.id.0.cast_signed()), |_| Ok(()));
     found
         .map_err(StorageError::sqlite(STATE))?
-        .ok_or_else(|| StorageError::Damaged(format!("{STATE}: an index lacks job {}", job.id)))
+        .ok_or_else(|| StorageError::Corrupt(format!("{STATE}: an index lacks job {}", job.id)))
 }
 
 struct Step<'a> {
@@ -104,7 +104,7 @@ impl Step<'_> {
                         step.to_move.push(job);
                     }
                 }
-                Err(error) if error.is_damage() => {
+                Err(error) if error.is_corruption() => {
                     let id: i64 = row.get("id").map_err(StorageError::sqlite(STATE))?;
                     step.scrubbed.corrupt.push(Record::Job(JobId(id.cast_unsigned())));
                 }
@@ -145,7 +145,7 @@ impl Step<'_> {
                 KeyKind::Text => RowKey::Text(row.get(column).map_err(&error)?),
             };
             if last.is_some_and(|last| key <= last) {
-                return Err(StorageError::Damaged(format!("{STATE}: the rows of a table are out of order")));
+                return Err(StorageError::Corrupt(format!("{STATE}: the rows of a table are out of order")));
             }
             visit(self, row, &key)?;
             last = Some(key);

@@ -127,7 +127,7 @@ impl Sealed {
     pub fn write_to(&self, files: &dyn Files, to: &mut impl Write) -> Result<(), StorageError> {
         let name = self.file.name;
         for offset in (0..self.bytes).step_by(self.file.chunk_bytes) {
-            let changed = || StorageError::Damaged(format!("{name} has changed since it was checked"));
+            let changed = || StorageError::Corrupt(format!("{name} has changed since it was checked"));
             let chunk = self.read_chunk(files, offset)?.ok_or_else(changed)?;
             to.write_all(&chunk.bytes).map_err(StorageError::io(name))?;
         }
@@ -158,7 +158,7 @@ impl ChunkedFile {
 /// count, and the numbers of that many free pages.
 fn unused_bytes(files: &dyn Files, name: &str) -> Result<Vec<Range<u64>>, StorageError> {
     let io = StorageError::io(STATE);
-    let corrupt = || StorageError::Damaged(format!("{STATE}: its list of free pages is corrupt"));
+    let corrupt = || StorageError::Corrupt(format!("{STATE}: its list of free pages is corrupt"));
     let number_at = |page: &[u8], at: usize| {
         let bytes = page.get(at..).and_then(<[u8]>::first_chunk).ok_or_else(corrupt)?;
         Ok::<u64, StorageError>(u32::from_be_bytes(*bytes).into())

@@ -66,7 +66,7 @@ impl Merged {
         let Tail { entries, members } = tail(read.owner.as_deref(), &end);
         let is_other = |entry: &Entry| entry.index == index && end.term > Term(0) && entry.term != end.term;
         if entries.first().is_some_and(|first| first.index > index.next()) || entries.iter().any(is_other) {
-            return Err(StorageError::Damaged(format!("the log does not continue the state as of entry {index}")));
+            return Err(StorageError::Corrupt(format!("the log does not continue the state as of entry {index}")));
         }
         for entry in entries.iter().filter(|entry| entry.index > index) {
             apply(&conn, &mut machine, entry)?;
@@ -131,7 +131,7 @@ pub fn keep(
 ) -> Result<(), StorageError> {
     match copy_aside(conn, files, store, group, tail) {
         // Other tools may still read a part of it.
-        Err(error) if error.is_damage() => copy(files, STATE, (files, ASIDE))?,
+        Err(error) if error.is_corruption() => copy(files, STATE, (files, ASIDE))?,
         copied => copied?,
     }
     put_aside_as(files, ASIDE, STATE)
@@ -201,8 +201,10 @@ pub(super) fn unpack(
         tail
     });
     let is_log_better = match &merged {
-        Ok(merged) => is_whole && has_same_entries && state_store::check(&merged.conn).is_err_and(|e| e.is_damage()),
-        Err(error) => is_whole && error.is_damage(),
+        Ok(merged) => {
+            is_whole && has_same_entries && state_store::check(&merged.conn).is_err_and(|e| e.is_corruption())
+        }
+        Err(error) => is_whole && error.is_corruption(),
     };
     if !is_log_better {
         return merged;

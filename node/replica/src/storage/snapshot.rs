@@ -7,7 +7,7 @@
 //! While a snapshot is being received, the file `incoming` says which one it is. So a node that restarts continues the
 //! transfer. A received snapshot is used only when the checksum of the whole file is right.
 //!
-//! Laws:
+//! Invariants:
 //! - before the last rename, a crash leaves the state database as it was. After it, the database itself records that it
 //!   was installed as a snapshot, and `opening` begins the log after it;
 //! - a snapshot with a corrupt record is not installed.
@@ -156,7 +156,7 @@ pub fn make_ready(files: &dyn Files, store: &StateStore, meta: &SnapshotMeta) ->
             files.sync(INSTALLING).map_err(io)?;
             Ok(Some(machine))
         }
-        Err(error) if error.is_damage() => {
+        Err(error) if error.is_corruption() => {
             drop(conn);
             sweep(files)?;
             Ok(None)
@@ -171,7 +171,7 @@ fn adopt(conn: &Connection, store: &StateStore, meta: &SnapshotMeta) -> Result<M
     let applied = read.machine.applied();
     if Index(applied) != meta.start.index {
         let expected = meta.start.index;
-        return Err(StorageError::Damaged(format!(
+        return Err(StorageError::Corrupt(format!(
             "expected a snapshot as of entry {expected}, got one as of {applied}"
         )));
     }

@@ -164,7 +164,7 @@ pub(super) fn read_with<T>(
 /// A column of the state database, without a copy.
 pub(super) fn blob<'a>(row: &'a Row<'_>, column: usize) -> Result<&'a [u8], StorageError> {
     let value = row.get_ref(column).map_err(StorageError::sqlite(STATE))?;
-    value.as_blob().map_err(|error| StorageError::Damaged(format!("{STATE}: {error}")))
+    value.as_blob().map_err(|error| StorageError::Corrupt(format!("{STATE}: {error}")))
 }
 
 /// Deletes the rows with these row ids, each run of consecutive ones with one statement.

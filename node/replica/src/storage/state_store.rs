@@ -35,7 +35,7 @@ use super::{
     sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
     transaction::{Database, Transaction},
 };
-use crate::group::{Changes, Machine, Retention};
+use crate::group::{Changes, LogCompaction, Machine};
 
 const SCHEMA: &str = "
     create table if not exists meta (
@@ -55,7 +55,7 @@ pub struct StateStore {
     pub retention: Arc<JobSettings>,
     /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
     pub returns_all_pages: bool,
-    /// See [`Retention::deleted_bytes_max`].
+    /// See [`LogCompaction::deleted_bytes_max`].
     pub deleted_bytes_max: usize,
     /// Memory for pages of the database.
     pub cache_bytes: u64,
@@ -92,7 +92,7 @@ pub(super) struct StateRead {
 /// Reads the machine that the database holds; a new machine if it is new.
 ///
 /// # Errors
-/// `Damaged` if the content is not what was written.
+/// `Corrupt` if the content is not what was written.
 pub(super) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     prepare(conn, STATE, "FULL")?;
     Transaction::run(conn, make_tables).map_err(StorageError::sqlite(STATE))?;
@@ -122,7 +122,7 @@ pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
     if job_blocks::has_any(conn) {
         // Blocks only repeat the records, and the state hash shows whether they do.
         match read_machine(conn, true) {
-            Err(error) if error.is_damage() => warn!("{error}; reading the record of each job instead"),
+            Err(error) if error.is_corruption() => warn!("{error}; reading the record of each job instead"),
             read => return read,
         }
     }
@@ -148,7 +148,7 @@ fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, Stora
     } else {
         job_store::read_live(conn, |jobs| restore(&mut jobs.map(Stored::Job)))?
     };
-    let mut machine = machine.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    let mut machine = machine.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
     supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
     Ok(StateRead { owner: Some(owner), position, machine, uses_blocks })
 }
@@ -160,12 +160,12 @@ pub(super) fn supply(
     absent: impl Fn(&Machine) -> Vec<u64>,
 ) -> Result<(), StorageError> {
     let changes = StateStore::key_changes(conn, &absent(machine))?;
-    machine.take_back(&Vec::from_iter(changes.into_iter().map(|(place, change)| (place, change.value))), u64::MAX);
+    machine.load_values(&Vec::from_iter(changes.into_iter().map(|(place, change)| (place, change.value))), u64::MAX);
     if absent(machine).is_empty() { Ok(()) } else { Err(missing_value()) }
 }
 
 fn missing_value() -> StorageError {
-    StorageError::Damaged(format!("{STATE}: the value of a key is missing, or is not the one that was written"))
+    StorageError::Corrupt(format!("{STATE}: the value of a key is missing, or is not the one that was written"))
 }
 
 /// What a check tells about a database.
@@ -186,7 +186,7 @@ pub(super) fn check(conn: &Connection) -> Result<Checked, StorageError> {
         read_table(conn, table, |table, key, record| table.check(key, record))?;
     }
     let checked = machine.check(&meta, |state| state.jobs.check_stored(&meta, &live));
-    checked.map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))?;
+    checked.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
     let voters = position.map_or(0, |position| position.start.membership.voters.len());
     Ok(Checked { applied: Index(applied), voters, users: machine.service().users.iter().count() })
 }
@@ -236,7 +236,7 @@ pub(super) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError>
     });
     if let Some(position) = position.as_ref().filter(|p| p.start.index != Index(applied)) {
         let index = position.start.index;
-        return Err(StorageError::Damaged(format!(
+        return Err(StorageError::Corrupt(format!(
             "{STATE}: its last entry is {applied} in one table and {index} in another"
         )));
     }
@@ -264,7 +264,7 @@ fn read_table(
             KeyKind::Text => Key::Text(row.get::<_, String>(0).map_err(&error)?.into()),
         };
         let record = if has_record { checked(blob(row, 1)?)? } else { &[] };
-        take(into, key, record).map_err(|e| StorageError::Damaged(format!("{STATE}: {table}: {e}")))?;
+        take(into, key, record).map_err(|e| StorageError::Corrupt(format!("{STATE}: {table}: {e}")))?;
     }
     Ok(())
 }
@@ -275,13 +275,13 @@ pub(super) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
     let check: String =
         conn.query_row("pragma integrity_check(1)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
     if check != "ok" {
-        return Err(StorageError::Damaged(format!("{STATE}: {check}")));
+        return Err(StorageError::Corrupt(format!("{STATE}: {check}")));
     }
     let (live, finished, digest) = job_store::check(conn)?;
     let counted = read_meta(conn)?.map_or((0, 0), |meta| (meta.finish_seq, meta.finished_digest));
     if counted != (finished, digest) {
         let (written, _) = counted;
-        return Err(StorageError::Damaged(format!(
+        return Err(StorageError::Corrupt(format!(
             "{STATE}: its {finished} finished jobs are not the {written} that were written"
         )));
     }
@@ -311,7 +311,7 @@ impl StateStore {
             storage_id,
             retention,
             returns_all_pages: false,
-            deleted_bytes_max: Retention::default().deleted_bytes_max,
+            deleted_bytes_max: LogCompaction::default().deleted_bytes_max,
             cache_bytes: STATE_CACHE_BYTES_MAX,
         }
     }
@@ -549,10 +549,10 @@ fn pack<T: Serialize>(value: &T) -> Vec<u8> {
 pub(super) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
     let record =
         packed.split_at_checked(CHECKSUM_BYTES).filter(|(sum, record)| crc32fast::hash(record).to_le_bytes() == *sum);
-    let damaged = || StorageError::Damaged(format!("{STATE}: a record does not match its checksum"));
-    record.map(|(_, record)| record).ok_or_else(damaged)
+    let corrupt = || StorageError::Corrupt(format!("{STATE}: a record does not match its checksum"));
+    record.map(|(_, record)| record).ok_or_else(corrupt)
 }
 
 fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, StorageError> {
-    raftdeck_machine::decode_record(checked(packed)?).map_err(|e| StorageError::Damaged(format!("{STATE}: {e}")))
+    raftdeck_machine::decode_record(checked(packed)?).map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))
 }

@@ -240,7 +240,7 @@ impl GroupDisk<'_> {
             _ => None,
         };
         match (self.try_state(conn, task), access) {
-            (Err(error), Some(access)) if error.is_damage() => {
+            (Err(error), Some(access)) if error.is_corruption() => {
                 Ok(StateDone::Corrupt(error.in_group(self.files.group), access))
             }
             (done, _) => done,

@@ -67,7 +67,7 @@ impl Log {
             self.written
                 .extend(changes.tables.iter().filter(|table| !table.put.is_empty()).map(|table| table.schema.table));
             self.machine.persisted(&changes);
-            self.machine.leave_to_disk(&changes, 0);
+            self.machine.evict(&changes, 0);
         }
     }
 

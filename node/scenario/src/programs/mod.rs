@@ -1,6 +1,6 @@
 //! Programs: clients that coordinate with each other in the background of a scenario, such as those that wait for a lock.
 //!
-//! Law: a program knows only what its requests return. Expectations are about what the programs believe, so they can find two
+//! Invariant: a program knows only what its requests return. Expectations are about what the programs believe, so they can find two
 //! holders of one lock.
 
 mod flood;

@@ -181,9 +181,9 @@ fn text_of<'a>(sources: &'a Sources, file: &str) -> &'a str {
 }
 
 /// The files under a folder, without build results and hidden files.
-pub(crate) fn read_sources(folder: &Path) -> std::io::Result<Sources> {
+pub(crate) fn read_sources(directory: &Path) -> std::io::Result<Sources> {
     let mut sources = Sources::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if name == "target" || name.starts_with('.') {

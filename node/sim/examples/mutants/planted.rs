@@ -18,7 +18,7 @@ const PLANTED: &str = "mutants-planted";
 pub(crate) const TRY: &str = "try";
 
 pub(crate) struct Planted {
-    program: PathBuf,
+    binary: PathBuf,
 }
 
 impl Planted {
@@ -38,7 +38,7 @@ impl Planted {
             let errors = String::from_utf8_lossy(&output.stderr);
             return Err(format!("{errors}\nthe mutants do not compile: correct them in node/sim/mutants.toml"));
         }
-        Ok(Planted { program: target.join("sim/examples").join(PLANTED) })
+        Ok(Planted { binary: target.join("sim/examples").join(PLANTED) })
     }
 
     /// Runs a trial with the mutant of this number switched on, or with none. Returns how it has failed, if it has.
@@ -47,9 +47,9 @@ impl Planted {
         if let Trial::Test { package, name } = trial {
             return run_test(package, name, &switch);
         }
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(&self.binary);
         command.args([TRY, &trial.to_string(), &groups.to_string()]).env(list::SWITCH, switch);
-        let output = command.output().map_err(|error| format!("cannot run {}: {error}", self.program.display()))?;
+        let output = command.output().map_err(|error| format!("cannot run {}: {error}", self.binary.display()))?;
         if !output.status.success() {
             // The trial catches each panic, so something else has ended it, such as a lack of memory.
             return Err(format!("{trial} was not completed: {}", output.status));
@@ -91,13 +91,13 @@ fn rename(sources: &mut Sources) {
 }
 
 /// Makes a folder hold exactly these files. What is equal is not touched, so that cargo does not compile it again.
-fn update(folder: &Path, sources: &Sources) -> std::io::Result<()> {
-    fs::create_dir_all(folder)?;
-    for stale in list::read_sources(folder)?.into_keys().filter(|path| !sources.contains_key(path)) {
-        fs::remove_file(folder.join(stale))?;
+fn update(directory: &Path, sources: &Sources) -> std::io::Result<()> {
+    fs::create_dir_all(directory)?;
+    for stale in list::read_sources(directory)?.into_keys().filter(|path| !sources.contains_key(path)) {
+        fs::remove_file(directory.join(stale))?;
     }
     for (path, content) in sources {
-        let path = folder.join(path);
+        let path = directory.join(path);
         if fs::read(&path).is_ok_and(|present| present == *content) {
             continue;
         }

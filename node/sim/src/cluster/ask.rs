@@ -51,7 +51,7 @@ impl Cluster {
     /// Sends an operation to a node.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn request(&mut self, node: NodeId, op: Op) -> Result<Ticket, Violation> {
         self.call(node, op, None)
     }
@@ -59,7 +59,7 @@ impl Cluster {
     /// Like [`Cluster::request`], as a call of a session if one is given.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn call(&mut self, node: NodeId, op: Op, call: Option<SessionCall>) -> Result<Ticket, Violation> {
         self.ask(node, op.into(), None, call, None)
     }
@@ -67,7 +67,7 @@ impl Cluster {
     /// Like [`Cluster::call`]. A claim waits up to so many ticks for a job.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn wait(&mut self, node: NodeId, op: Op, call: Option<SessionCall>, ticks: u64) -> Result<Ticket, Violation> {
         self.ask(node, op.into(), None, call, Some(ticks))
     }
@@ -75,7 +75,7 @@ impl Cluster {
     /// Sends an operation on keys.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn request_keys(&mut self, node: NodeId, op: raftdeck_keys::Op) -> Result<Ticket, Violation> {
         self.ask(node, op.into(), None, None, None)
     }
@@ -195,7 +195,7 @@ impl Cluster {
     /// Sends any other request to a node.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn steer(&mut self, node: NodeId, steer: Steer) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
         if matches!(steer, Steer::Read) {

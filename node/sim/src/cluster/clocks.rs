@@ -1,4 +1,4 @@
-//! The law of log time, by which delays end: it never gets further ahead of virtual time than the clocks of a majority were,
+//! The invariant of log time, by which delays end: it never gets further ahead of virtual time than the clocks of a majority were,
 //! as one node heard them at about the same time.
 
 use std::collections::BTreeMap;
@@ -69,8 +69,8 @@ impl Cluster {
         heard.retain(|_, at_us| self.now_us - *at_us <= lately_us);
         let membership = node.up.as_ref().map(|up| up.scheduler.replica().raft().membership());
         if let Some(membership) = membership.filter(|membership| !membership.voters.is_empty()) {
-            let most = |voter| heard.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
-            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(most));
+            let maximum = |voter| heard.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
+            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(maximum));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Faults of the network, of clocks, processes and disks. Each lasts until it is ended.
 //!
-//! Law: disks are damaged only as far as the group can recover ([`Cluster::may_damage`]). Losing more would lose
+//! Invariant: disks are damaged only as far as the group can recover ([`Cluster::may_damage`]). Losing more would lose
 //! acknowledged data for good, and prove nothing.
 
 use std::collections::BTreeSet;
@@ -144,7 +144,7 @@ impl Cluster {
     /// Resumes a paused node, which then handles the inputs that waited.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn resume(&mut self, id: NodeId) -> Result<(), Violation> {
         let now = self.now_us;
         let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) else { return Ok(()) };
@@ -239,7 +239,7 @@ impl Cluster {
         self.start(id)?;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.up.is_some()) else { return Ok(()) };
         if let Err(error) = node.disk.check_all() {
-            if error.is_damage() {
+            if error.is_corruption() {
                 let _ = node.disk.perform(self.group, Task::State(StateTask::MoveAside { bytes_max: u64::MAX })); // The process ends either way.
                 self.note_damage(id, true);
             }
@@ -258,7 +258,7 @@ impl Cluster {
     /// Delivers a message that no correct node sends, in the name of a peer.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn forge(&mut self, from: NodeId, to: NodeId, forgery: Forgery) -> Result<(), Violation> {
         let forged = self.replica(to).and_then(|replica| super::forgery::forge(forgery, from, replica.raft()));
         forged.map_or(Ok(()), |envelope| self.handle(to, vec![Input::Message(envelope)]))
@@ -308,7 +308,7 @@ impl Cluster {
     /// Lets a node's election timeout expire now.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn time_out(&mut self, id: NodeId) -> Result<(), Violation> {
         let left = self.replica(id).and_then(|r| r.raft().election_clock()).map_or(0, |(left, _)| left);
         for _ in 0..left {

@@ -36,14 +36,17 @@ impl Departures {
     pub(super) fn check(&self, ticket: Ticket, applied: Option<&Applied>) -> Result<(), Violation> {
         if self.dropped.contains(&ticket) {
             let evidence = format!("request {} was dropped, and then answered", ticket.0);
-            return Err(Violation::Feature { law: "a dropped request gets no response", evidence });
+            return Err(Violation::Feature { invariant: "a dropped request gets no response", evidence });
         }
         if let Some(Applied { index, reply: Reply::Claimed(jobs) }) = applied
             && let Some(job) = jobs.first()
             && let Some(left_at) = self.claims.get(&ticket).filter(|left_at| index > *left_at)
         {
             let evidence = format!("job {} was claimed at {index} for a caller that left at {left_at}", job.id);
-            return Err(Violation::Feature { law: "a waiting claim gets no job after its caller has left", evidence });
+            return Err(Violation::Feature {
+                invariant: "a waiting claim gets no job after its caller has left",
+                evidence,
+            });
         }
         Ok(())
     }

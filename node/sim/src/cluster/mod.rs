@@ -12,7 +12,7 @@ mod config;
 pub(crate) mod event;
 mod faults;
 mod forgery;
-mod laws;
+mod invariants;
 mod leaving;
 pub(crate) mod network;
 pub(crate) mod observer;
@@ -37,7 +37,7 @@ use raftdeck_placement::{Placement, Table};
 use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, StorageId, Write};
 pub use raftdeck_replica::scheduler::Control as Steer;
 use raftdeck_replica::{
-    group::{Command, Input, Op, Outcome, Replica, Reply, Retention, Ticket},
+    group::{Command, Input, LogCompaction, Op, Outcome, Replica, Reply, Ticket},
     scheduler::{Pacing, Scheduler, SnapshotGate},
     storage::tasks::{LogTask, Task},
 };
@@ -47,7 +47,7 @@ use rand::{SeedableRng as _, rngs::StdRng};
 
 use self::{
     event::{ClusterEvent, TICK_US},
-    laws::Checks,
+    invariants::Checks,
     network::{Network, NetworkConditions},
     observer::Watch,
     tasks::Lane,
@@ -80,7 +80,7 @@ pub struct Options {
     /// Heartbeats and election timeouts.
     pub timing: Timing,
     /// How much of the log is kept.
-    pub retention: Retention,
+    pub compaction: LogCompaction,
     /// How long work waits for other work.
     pub pacing: Pacing,
     /// Tasks on the state database take no time. Otherwise they take as long as a write of the log.
@@ -108,7 +108,7 @@ impl Options {
             round_us: 0,
             bound: true,
             timing: Timing::default(),
-            retention: Retention::default(),
+            compaction: LogCompaction::default(),
             pacing: Pacing { batches: false, leader_wait_ms: 0, write_every_ms: 100, scrub_bytes_per_s: 2_000_000 },
             is_state_instant: true,
             budget_bytes: 8 << 30,
@@ -186,7 +186,7 @@ struct Node {
     low_disk: Option<DiskSpace>,
     clock: Clock,
     /// The data directory of a founding member; `None` for a node that joined later.
-    founded: Option<StorageId>,
+    bootstrapped: Option<StorageId>,
     /// The byte of its snapshot that is wrong when it is read.
     misread_byte: Option<usize>,
     /// Counts its starts: events of an earlier run are ignored.
@@ -260,7 +260,7 @@ impl Cluster {
         for id in (1..=cluster.options.nodes).map(NodeId) {
             let node = cluster.add_node(id);
             let first = node.disk.start().map_err(|e| Violation::Storage { node: id, error: e.to_string() })?;
-            node.founded = Some(first.storage);
+            node.bootstrapped = Some(first.storage);
         }
         for id in cluster.ids() {
             cluster.start(id)?;
@@ -311,7 +311,7 @@ impl Cluster {
             disk_us: None,
             low_disk: None,
             clock: Clock { tick_percent: 100, ahead_ms: 0 },
-            founded: None,
+            bootstrapped: None,
             misread_byte: None,
             run: 0,
             up: None,
@@ -327,7 +327,7 @@ impl Cluster {
     /// Handles the next event.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn step(&mut self) -> Result<(), Violation> {
         let done = self.event();
         if let (Err(_), Some(watch)) = (&done, &mut self.watch) {
@@ -351,7 +351,7 @@ impl Cluster {
                 }
                 let to = envelope.to;
                 if let Some(watch) = &mut self.watch {
-                    watch.heard(&envelope, at);
+                    watch.record_contact(&envelope, at);
                 }
                 let arrived = std::iter::once(*envelope).chain(self.take_arrivals(to));
                 let inputs =
@@ -395,7 +395,7 @@ impl Cluster {
     /// Handles all events of the next `us` microseconds.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub fn run_for(&mut self, us: u64) -> Result<(), Violation> {
         let until = self.now_us + us;
         while !self.run_to_event(until)? {}
@@ -406,7 +406,7 @@ impl Cluster {
     /// `until` was reached.
     ///
     /// # Errors
-    /// If a law is broken.
+    /// If an invariant is broken.
     pub(crate) fn run_to_event(&mut self, until: u64) -> Result<bool, Violation> {
         let seen = self.events.len();
         while self.queue.first_key_value().is_some_and(|((at, _), _)| *at <= until) {

@@ -41,7 +41,7 @@ pub(super) struct Watch {
     /// The number of observations of each node.
     pub(super) seqs: BTreeMap<NodeId, u64>,
     /// When each node last received a message of each other node.
-    pub(super) heard_us: BTreeMap<(NodeId, NodeId), u64>,
+    pub(super) last_contact_us: BTreeMap<(NodeId, NodeId), u64>,
     /// The reasons of nodes that are about to go down.
     pub(super) down_reasons: BTreeMap<NodeId, String>,
     /// The millisecond of the last update, and its number there.
@@ -71,7 +71,7 @@ impl Watch {
             runs: BTreeMap::new(),
             keys: BTreeMap::new(),
             seqs: BTreeMap::new(),
-            heard_us: BTreeMap::new(),
+            last_contact_us: BTreeMap::new(),
             down_reasons: BTreeMap::new(),
             order: (0, BETWEEN * u32::try_from(updates.len()).unwrap_or(u32::MAX / BETWEEN)),
             seen: 0,
@@ -83,8 +83,8 @@ impl Watch {
     }
 
     /// A message has reached a node that is up.
-    pub(super) fn heard(&mut self, envelope: &Envelope, at_us: u64) {
-        self.heard_us.insert((envelope.to, envelope.from), at_us);
+    pub(super) fn record_contact(&mut self, envelope: &Envelope, at_us: u64) {
+        self.last_contact_us.insert((envelope.to, envelope.from), at_us);
     }
 
     /// A node has sent a message, which takes so long, or never arrives.

@@ -4,7 +4,7 @@ use raftdeck_placement::{Op, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership, NodeId, StorageId};
 use raftdeck_replica::group::{
     Ticket,
-    founding::{Standing, Start},
+    bootstrap::{Standing, Start},
 };
 use raftdeck_scenario::messages::Traffic;
 
@@ -29,7 +29,7 @@ impl Cluster {
             cluster.switch_off(id);
             let node = cluster.add_node(id);
             node.is_needed = table.is_none_or(|table| table.groups()[&group].uses(id));
-            node.founded = Some(StorageId::default());
+            node.bootstrapped = Some(StorageId::default());
         }
         cluster
     }

@@ -73,7 +73,7 @@ impl Cluster {
             Err(error) => return Err(Violation::Storage { node: id, error: error.to_string() }),
         };
         node.joins = started.joins;
-        let is_founder = node.founded.is_some() && !started.joins;
+        let is_founder = node.bootstrapped.is_some() && !started.joins;
         let bootstrap = match self.first_table {
             Some(_) => self.bootstrap_by_table(id, &started),
             None if is_founder => self.bootstrap(started.storage),
@@ -89,7 +89,7 @@ impl Cluster {
         bootstrap: Membership,
         seed: u64,
     ) -> Result<(), Violation> {
-        let Options { batch_entries_max, retention, timing, mut pacing, .. } = self.options;
+        let Options { batch_entries_max, compaction, timing, mut pacing, .. } = self.options;
         let has_other_groups = self.first_table.is_some();
         if has_other_groups {
             pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
@@ -115,7 +115,7 @@ impl Cluster {
             has_other_groups,
             raft: config,
             tick_ms,
-            retention,
+            compaction,
             guard,
             config: None,
             budget,
@@ -173,7 +173,7 @@ impl Cluster {
     /// The members when the group was founded. A node that lost its disk starts with them too, but is not bound to the
     /// data directory that the others know.
     fn bootstrap(&self, storage: StorageId) -> Membership {
-        let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.founded?)));
+        let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.bootstrapped?)));
         let storages: BTreeMap<NodeId, StorageId> = founders.collect_map();
         let unbound = Membership::of(storages.keys().copied());
         let is_first = storages.values().any(|first| *first == storage);
@@ -186,7 +186,7 @@ fn says_full(error: &StorageError) -> bool {
     match error {
         StorageError::Sqlite { source, .. } => source.sqlite_error_code() == Some(ErrorCode::DiskFull),
         StorageError::Io { source, .. } => source.kind() == io::ErrorKind::StorageFull,
-        StorageError::Damaged(_)
+        StorageError::Corrupt(_)
         | StorageError::CorruptRecord(..)
         | StorageError::Replaced(_)
         | StorageError::OtherNode { .. }

@@ -1,6 +1,6 @@
 //! A replica is deleted, an operator recovers the group from one replica, or restores it from a backup in another cluster.
 //!
-//! Law: the new state has every acknowledged job that its source had, and gives out no id again.
+//! Invariant: the new state has every acknowledged job that its source had, and gives out no id again.
 
 use raftdeck_placement::{Lineage, PER_GENERATION};
 use raftdeck_raft::{Index, LogStart, Membership, NodeId};
@@ -38,7 +38,7 @@ impl Cluster {
         job_id_offset(self.group) + u64::from(self.generation) * PER_GENERATION + self.restored_ids
     }
 
-    /// A replica starts. If it is the first of a generation or of a restored cluster, the laws begin with it.
+    /// A replica starts. If it is the first of a generation or of a restored cluster, the invariants begin with it.
     pub(super) fn note_generation(&mut self, generation: u32, start: &LogStart) {
         let is_restored = self.restored_ids > 0 && self.base() == Index(0);
         if generation > self.generation || is_restored {

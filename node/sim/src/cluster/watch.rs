@@ -4,7 +4,7 @@
 //! After each event that changed something, the observer gets a [`Frame`](raftdeck_scenario::observer::Frame): the observations of nodes, and then the new
 //! status of each node that changed. Ten times a second it gets the status of every node. Virtual time begins at 0.
 //!
-//! Laws:
+//! Invariants:
 //! - observing changes nothing: it draws no random number and creates no event, so an observed run equals the same run
 //!   without an observer;
 //! - observations come in causal order: those of one millisecond are numbered across all nodes;
@@ -132,7 +132,7 @@ impl Cluster {
                 wire::LinkState::Down
             };
             peer.link = link.into();
-            peer.heard_ms = watch.heard_us.get(&(id, other)).map(|at| (self.now_us - at) / 1000);
+            peer.heard_ms = watch.last_contact_us.get(&(id, other)).map(|at| (self.now_us - at) / 1000);
         }
         let (whole, part): (Vec<_>, Vec<_>) = self.network.cuts(id).partition(|(_, traffic)| *traffic == Traffic::All);
         status.faults =

@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use raftdeck_replica::{group::Retention, scheduler::Pacing};
+use raftdeck_replica::{group::LogCompaction, scheduler::Pacing};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -198,7 +198,7 @@ pub(crate) struct Plan {
     pub(crate) batch_entries_max: usize,
     pub(crate) round_us: u64,
     pub(crate) bound: bool,
-    pub(crate) retention: Retention,
+    pub(crate) compaction: LogCompaction,
     /// The fraction of truncating writes during which the node crashes. Both are rare, and would hardly ever coincide
     /// by themselves.
     pub(crate) crash_truncating: f64,
@@ -222,7 +222,7 @@ impl Plan {
             kinds.extend(OF_CLOCKS.into_iter().cycle().take(kinds.len()));
         }
         let slow = if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };
-        let mut sometimes = |most: f64| if rng.random_bool(0.5) { rng.random_range(0.0..most) } else { 0.0 };
+        let mut sometimes = |maximum: f64| if rng.random_bool(0.5) { rng.random_range(0.0..maximum) } else { 0.0 };
         let conditions = NetworkConditions {
             delay_us: 100..=slow,
             loss: sometimes(0.2),
@@ -238,10 +238,10 @@ impl Plan {
             batch_entries_max: [1, 2, 1024][rng.random_range(0..3)],
             round_us: if rng.random_bool(0.5) { rng.random_range(100..5_000) } else { 0 },
             bound: rng.random_bool(0.8),
-            retention: match rng.random_range(0..3) {
-                0 => Retention::new(3, 1 << 20).cold(),
-                1 => Retention::new(rng.random_range(10..100), 1 << 20).cold(),
-                _ => Retention::default(),
+            compaction: match rng.random_range(0..3) {
+                0 => LogCompaction::new(3, 1 << 20).cold(),
+                1 => LogCompaction::new(rng.random_range(10..100), 1 << 20).cold(),
+                _ => LogCompaction::default(),
             },
             crash_truncating: if rng.random_bool(0.5) { rng.random_range(0.0..0.5) } else { 0.0 },
             corrupt_snapshots: Plan::draw_corruption(&mut StdRng::seed_from_u64(seed ^ CORRUPTION_STREAM)),
@@ -262,7 +262,7 @@ impl Plan {
             round_us: self.round_us,
             bound: self.bound,
             timing: Timing::default(),
-            retention: self.retention,
+            compaction: self.compaction,
             crash_truncating: self.crash_truncating,
             corrupt_snapshots: self.corrupt_snapshots,
             // Most seeds wait as a server does.

@@ -2,7 +2,7 @@
 //! Parents are completed, cancelled, retried and deleted. The leaders decide with the code of the server: `Courier`, `Arrival`
 //! and `Lookup`. Parcels and their answers are lost, late and repeated.
 //!
-//! # The laws
+//! # The invariants
 //!
 //! - A child is released only after its parent has ended, and in a way that lets the child run.
 //! - A child gets the result of a completed parent, unless that was deleted before it was read. At rest, no result is kept that no job needs.
@@ -245,11 +245,11 @@ impl Across {
     }
 
     fn delay(&mut self, groups: &[Cluster], later: Later) {
-        let most_ms = if self.rng.random_bool(0.1) { 2_000 } else { 60 };
-        self.later.push((now_ms(groups) + self.rng.random_range(0..most_ms), later));
+        let max_ms = if self.rng.random_bool(0.1) { 2_000 } else { 60 };
+        self.later.push((now_ms(groups) + self.rng.random_range(0..max_ms), later));
     }
 
-    /// Checks the laws, and lets the leaders send. Returns the situations that were reached.
+    /// Checks the invariants, and lets the leaders send. Returns the situations that were reached.
     pub(super) fn step(&mut self, groups: &mut [Cluster]) -> Result<Vec<&'static str>, Violation> {
         self.watch_parents(groups);
         self.check_children(groups)?;

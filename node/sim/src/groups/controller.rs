@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_placement::{Op, Patience, Survey, report};
+use raftdeck_placement::{Op, Survey, Timeouts, report};
 use raftdeck_raft::{NodeId, Term};
 use raftdeck_replica::group::Ticket;
 use rand::{RngExt as _, rngs::StdRng};
@@ -11,7 +11,7 @@ use super::{nodes::Nodes, nodes::STEP_MS};
 use crate::violation::Violation;
 
 const SURVEY_EVERY_MS: u64 = 200;
-const ANSWER_WITHIN_MS: u64 = 1_000;
+const ANSWER_TIMEOUT_MS: u64 = 1_000;
 
 /// The controller of one node in one term.
 pub(super) struct Controller {
@@ -39,7 +39,7 @@ impl Controller {
         }
     }
 
-    pub(super) fn step(&mut self, nodes: &mut Nodes, patience: Patience, rng: &mut StdRng) -> Result<(), Violation> {
+    pub(super) fn step(&mut self, nodes: &mut Nodes, timeouts: Timeouts, rng: &mut StdRng) -> Result<(), Violation> {
         let (now_ms, first) = (nodes.now_ms(), nodes.first());
         let waits = now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first.is_answered(ticket));
         let Some(replica) = first.replica(self.node).filter(|_| !waits && first.is_running(self.node)) else {
@@ -50,7 +50,7 @@ impl Controller {
             self.proposed = Some(nodes.groups[0].place(self.node, op)?);
             return Ok(());
         }
-        if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_WITHIN_MS {
+        if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_TIMEOUT_MS {
             self.since_ms = now_ms;
         }
         let Some(table) = first.stored_table(self.node) else {
@@ -58,13 +58,13 @@ impl Controller {
             self.decided = placement.creation(nodes.first_table.clone(), replica.raft().membership());
             return Ok(());
         };
-        let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.since_ms, patience) else {
+        let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.since_ms, timeouts) else {
             return Ok(());
         };
         let mut takes_ms = rng.random_range(0..100);
         for node in survey.to_ask() {
             if !first.answers(node, self.node) {
-                takes_ms = rng.random_range(0..ANSWER_WITHIN_MS);
+                takes_ms = rng.random_range(0..ANSWER_TIMEOUT_MS);
                 continue;
             }
             let replicas = nodes.groups.iter().filter_map(|group| group.replica(node));
@@ -95,6 +95,6 @@ impl Controllers {
             return Ok(());
         };
         let controller = self.0.entry(leader).or_insert_with(|| Controller::new(leader.0, nodes.now_ms()));
-        controller.step(nodes, Patience { tick_ms: STEP_MS, silent_after_ms: 600, dead_after_ms: 3_600_000 }, rng)
+        controller.step(nodes, Timeouts { tick_ms: STEP_MS, silent_after_ms: 600, dead_after_ms: 3_600_000 }, rng)
     }
 }

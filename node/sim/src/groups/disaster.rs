@@ -15,7 +15,7 @@ use super::{nodes::Nodes, routines::Act};
 use crate::{cluster::Cluster, violation::Violation};
 
 /// The operator acts when a group has had no leader for so long, and begins again if that has not helped.
-const PATIENCE_MS: u64 = 3_000;
+const OPERATOR_TIMEOUT_MS: u64 = 3_000;
 
 pub(super) struct Rescue {
     groups: Vec<Case>,
@@ -69,7 +69,7 @@ impl Rescue {
         for (at, case) in self.groups.iter_mut().enumerate() {
             if working_leader(&nodes.groups[at]).is_some() && case.order.is_none() {
                 case.led_ms = now_ms;
-            } else if now_ms - case.led_ms >= PATIENCE_MS {
+            } else if now_ms - case.led_ms >= OPERATOR_TIMEOUT_MS {
                 nodes.groups[at].need_all();
                 case.order = order(nodes, at, case.generation + 1, rng)?;
                 if case.order.is_some() {

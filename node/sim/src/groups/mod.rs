@@ -7,7 +7,7 @@ mod across;
 mod controller;
 mod disaster;
 pub(crate) mod endurance;
-mod laws;
+mod invariants;
 mod nodes;
 mod operator;
 pub(crate) mod requests;
@@ -19,7 +19,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use raftdeck_placement::{Patience, Table};
+use raftdeck_placement::{Table, Timeouts};
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::Event;
 use raftdeck_scenario::messages::Traffic;
@@ -68,7 +68,7 @@ struct Run<'a> {
     options: &'a SwarmOptions,
     rng: StdRng,
     plan: Plan,
-    patience: Patience,
+    timeouts: Timeouts,
     nodes: Nodes,
     controllers: BTreeMap<(NodeId, Term), Controller>,
     /// The newest table that any node has had.
@@ -101,12 +101,12 @@ impl Run<'_> {
             plan.kinds.retain(|kind| !matches!(kind, Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters));
         }
         // In a small cluster, faults and moves meet more often.
-        let most = if rng.random_bool(0.3) { 20 } else { 7 };
-        let count = options.nodes.unwrap_or(rng.random_range(3..=most));
+        let maximum = if rng.random_bool(0.3) { 20 } else { 7 };
+        let count = options.nodes.unwrap_or(rng.random_range(3..=maximum));
         let nodes = Nodes::draw(count, groups, &plan, &mut rng);
         let silent_after_ms = 2 * Timing::default().election_max_ms;
         Run {
-            patience: Patience { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
+            timeouts: Timeouts { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
             controllers: BTreeMap::new(),
             frozen: Vec::new(),
             routine: None,
@@ -260,7 +260,7 @@ impl Run<'_> {
             for (workload, group) in self.workloads.iter_mut().zip(&mut self.nodes.groups) {
                 workload.resume(group)?;
             }
-            let mut rest = laws::at_rest(&self.nodes, &self.table).and(self.across.at_rest(&self.nodes.groups));
+            let mut rest = invariants::at_rest(&self.nodes, &self.table).and(self.across.at_rest(&self.nodes.groups));
             if self.routine.is_some() || self.controllers.values().any(|controller| controller.settled.is_none()) {
                 rest = rest.and(Err((GroupId::FIRST, "the controller or the operator is busy".into())));
             }
@@ -306,7 +306,7 @@ impl Run<'_> {
         }
         for leader in leaders {
             let controller = self.controllers.entry(leader).or_insert_with(|| Controller::new(leader.0, now_ms));
-            controller.step(&mut self.nodes, self.patience, &mut self.rng)?;
+            controller.step(&mut self.nodes, self.timeouts, &mut self.rng)?;
         }
         Ok(())
     }
@@ -332,7 +332,7 @@ impl Run<'_> {
                 self.reach(if new.nodes().len() > old.nodes().len() { "node-added" } else { "node-removed" });
             }
         }
-        laws::voters_are_listed(&self.nodes, &self.table, self.rescue.as_ref())
+        invariants::voters_are_listed(&self.nodes, &self.table, self.rescue.as_ref())
     }
 
     fn is_moving(&self) -> bool {

@@ -5,7 +5,7 @@
 
 use raftdeck_placement::{Table, Zone};
 use raftdeck_raft::{GroupId, Membership, NodeId};
-use raftdeck_replica::group::founding::founders;
+use raftdeck_replica::group::bootstrap::founders;
 use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, rngs::StdRng};
 

@@ -11,7 +11,7 @@ use super::nodes::Nodes;
 use crate::{cluster::Cluster, faults::inject::repair_node, violation::Violation};
 
 /// The operator gives up after this time.
-const PATIENCE_MS: u64 = 15_000;
+const OPERATOR_TIMEOUT_MS: u64 = 15_000;
 
 /// A replica that lacks fewer entries keeps up.
 const BEHIND_MAX: u64 = 20;
@@ -49,7 +49,7 @@ impl Routine {
             }
             None => Task::Restart { left: first.members(), restarted: BTreeSet::new() },
         };
-        Some(Routine { task, next_ms: 0, until_ms: nodes.now_ms() + PATIENCE_MS })
+        Some(Routine { task, next_ms: 0, until_ms: nodes.now_ms() + OPERATOR_TIMEOUT_MS })
     }
 
     pub(super) fn is_over(&self, now_ms: u64) -> bool {
@@ -135,7 +135,7 @@ fn readiness(group: &Cluster) -> Readiness {
     }
 }
 
-/// The law of a rolling restart: a group whose leader has a majority of running voters keeps one.
+/// The invariant of a rolling restart: a group whose leader has a majority of running voters keeps one.
 fn keeps_quorum(group: &Cluster, node: NodeId) -> Result<(), Violation> {
     let leader = group.leader().filter(|leader| group.is_running(*leader)).and_then(|leader| group.replica(leader));
     let Some(members) = leader.map(|leader| leader.raft().membership()) else { return Ok(()) };

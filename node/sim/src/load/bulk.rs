@@ -57,7 +57,7 @@ impl BulkActions {
         match jobs.find(|job| was_stopped(job) && !self.cancelled_by_id.contains(&job.id)) {
             None => Ok(()),
             Some(job) => Err(Violation::Feature {
-                law: "a bulk action affects only jobs that still match",
+                invariant: "a bulk action affects only jobs that still match",
                 evidence: format!("job {} on {node}", job.id),
             }),
         }

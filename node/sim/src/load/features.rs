@@ -1,7 +1,7 @@
 //! A client for options of jobs, limits of queues, registered workers, users and schedules.
 //!
 //! It has a queue of its own, and chooses its requests by the state of the node that it asks. It checks that state against the
-//! laws in [`Features::check`]. The other clients settle the jobs that it claims.
+//! invariants in [`Features::check`]. The other clients settle the jobs that it claims.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -66,7 +66,7 @@ impl Features {
     ) -> Result<Option<(Ticket, Op)>, Violation> {
         let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(None) };
         self.check(machine)
-            .map_err(|(law, job)| Violation::Feature { law, evidence: format!("job {job} on {node}") })?;
+            .map_err(|(invariant, job)| Violation::Feature { invariant, evidence: format!("job {job} on {node}") })?;
         let (op, user) = self.draw(&machine.service().jobs, rng);
         let ticket = match user {
             Some(user) => cluster.request_as(node, user, op.clone())?,
@@ -172,7 +172,8 @@ impl Features {
 
     pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
         let Some((op, user)) = self.asked.remove(&ticket) else { return Ok(()) };
-        let broken = |law| Err(Violation::Feature { law, evidence: format!("{op} by {user:?} got {applied:?}") });
+        let broken =
+            |invariant| Err(Violation::Feature { invariant, evidence: format!("{op} by {user:?} got {applied:?}") });
         match (&op, &applied.reply) {
             (Op::Quiet(quiet), Reply::Worker(Ok(true))) => _ = self.quiet.insert(quiet.worker.clone(), applied.index.0),
             (Op::SendEvent(_), Reply::EventSent { .. }) => self.happened = self.happened.max(applied.index.0),
@@ -202,14 +203,14 @@ impl Features {
         Ok(())
     }
 
-    /// Returns a law that is broken, and the job that shows it.
+    /// Returns an invariant that is broken, and the job that shows it.
     fn check(&self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
         let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
         let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let live = Vec::from_iter(jobs.live());
         check_share(jobs, &live)?;
         for job in &live {
-            let law = |law, holds: bool| if holds { Ok(()) } else { Err((law, job.id)) };
+            let invariant = |invariant, holds: bool| if holds { Ok(()) } else { Err((invariant, job.id)) };
             let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
             // An operator's retry overrides what a job waits for.
             let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
@@ -218,41 +219,44 @@ impl Features {
             let is_taken = pairs.any(|((number, event), (next_number, next))| {
                 next_number == number + 1 && rests(event.what) && next.what == HistoryKind::Claimed
             });
-            law("a suspended or snoozed job is not claimed", !is_taken)?;
+            invariant("a suspended or snoozed job is not claimed", !is_taken)?;
             let is_late = job.handler == schedule && self.paused.is_some_and(|index| job.submit_index > index);
-            law("a paused schedule submits nothing", !is_late)?;
-            law("a job has a known handler", job.queue != UNDECLARED || jobs.has_handler(&job.handler))?;
+            invariant("a paused schedule submits nothing", !is_late)?;
+            invariant("a job has a known handler", job.queue != UNDECLARED || jobs.has_handler(&job.handler))?;
             if job.queue != OWN {
                 continue;
             }
             let has_happened = job.submit_index < self.happened && self.happened <= machine.applied();
             let awaits_event = job.conditions().any(|condition| matches!(condition, Condition::Event(_)));
-            law("an event reaches the jobs that wait for it", !(has_happened && awaits_event))?;
+            invariant("an event reaches the jobs that wait for it", !(has_happened && awaits_event))?;
             let parent = self.parents.get(&job.id).and_then(|parent| jobs.job(*parent));
             let is_first = |parent: &Job| {
                 parent.history_dropped == 0 && parent.history.iter().all(|event| event.what != HistoryKind::Retried)
             };
             let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && is_first(&parent));
-            law("a job waits for its parent", !must_wait || is_retried || job.state == JobState::Blocked)?;
+            invariant("a job waits for its parent", !must_wait || is_retried || job.state == JobState::Blocked)?;
             for option in job.options.iter() {
                 match (option, &job.lease) {
                     (JobOption::Unique(Unique { key, .. }), _) if !is_retried => {
-                        law("one job has a unique key", unique.insert(key))?;
+                        invariant("one job has a unique key", unique.insert(key))?;
                     }
-                    (JobOption::Key(key), Some(_)) => law("one job of a key runs at a time", keys.insert(key))?,
+                    (JobOption::Key(key), Some(_)) => invariant("one job of a key runs at a time", keys.insert(key))?,
                     (JobOption::Needs(_), Some(lease)) => {
-                        law("a label limits its jobs", !lease.worker.contains('/') && labelled.insert(&lease.worker))?;
+                        invariant(
+                            "a label limits its jobs",
+                            !lease.worker.contains('/') && labelled.insert(&lease.worker),
+                        )?;
                     }
                     _ => {}
                 }
             }
             if let Some(lease) = &job.lease {
                 running += 1;
-                law("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
+                invariant("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
                 // A worker that has not registered again is forgotten, and takes jobs like any other.
                 let is_known = jobs.workers().any(|(name, ..)| name == lease.worker);
                 let is_quiet = is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token.0 > *index);
-                law("a quiet worker gets no job", !is_quiet)?;
+                invariant("a quiet worker gets no job", !is_quiet)?;
             }
         }
         Ok(())

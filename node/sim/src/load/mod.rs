@@ -296,7 +296,10 @@ impl Workload {
                 {
                     let evidence =
                         format!("job {} was claimed at {} without the step of lease {lost}", job.id, job.token);
-                    return Err(Violation::Feature { law: "later attempts get the steps of earlier ones", evidence });
+                    return Err(Violation::Feature {
+                        invariant: "later attempts get the steps of earlier ones",
+                        evidence,
+                    });
                 }
             }
         }

@@ -1,9 +1,9 @@
-//! An operator that pauses and resumes the queue, retries, cancels and deletes jobs and has a schedule, and the laws that paused
+//! An operator that pauses and resumes the queue, retries, cancels and deletes jobs and has a schedule, and the invariants that paused
 //! queues and schedules must keep.
 //!
 //! Every seventh workload has an operator. It draws from random numbers of its own.
 //!
-//! # The laws
+//! # The invariants
 //!
 //! A schedule submits one job for each of its times, whichever node leads at that moment. Times that were missed are in
 //! its history.

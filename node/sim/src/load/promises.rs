@@ -1,4 +1,4 @@
-//! The law that nothing ends before its time: leases of jobs and of keys, attempts, sessions and registrations of workers.
+//! The invariant that nothing ends before its time: leases of jobs and of keys, attempts, sessions and registrations of workers.
 //!
 //! A client counts the time from the moment in which it asked, in virtual time. No clock of a node matters.
 

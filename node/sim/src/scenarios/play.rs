@@ -19,7 +19,7 @@ pub enum PlayError {
     /// It is not valid.
     #[error(transparent)]
     Parse(#[from] ParseError),
-    /// A law was broken.
+    /// An invariant was broken.
     #[error("{command}: {violation}")]
     Violation { command: String, violation: String },
     /// An expectation does not hold, or a command cannot be executed.
@@ -72,7 +72,7 @@ pub(crate) fn perform(
         };
         let happened = match (&filled.command, &mut player) {
             (Some(Statement::Cluster { nodes, batch, slow, .. }), _) => {
-                let world = Simulated::new(*nodes, *batch, *slow, seed).map_err(|law| stopped(law.into()))?;
+                let world = Simulated::new(*nodes, *batch, *slow, seed).map_err(|broken| stopped(broken.into()))?;
                 let player = player.insert(Player::new(world));
                 if let Some(observer) = observer {
                     let about = scenario.lines[..=at].iter().map(|line| line.text.clone());

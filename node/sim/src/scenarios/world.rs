@@ -233,7 +233,7 @@ impl Simulated {
             Condition::Loss(percent) => conditions.loss = f64::from(percent) / 100.0,
             Condition::Duplicate(percent) => conditions.duplicate = f64::from(percent) / 100.0,
             Condition::Replay(percent) => conditions.replay = f64::from(percent) / 100.0,
-            Condition::Delay(least, most) => conditions.delay_us = least..=most,
+            Condition::Delay(minimum, maximum) => conditions.delay_us = minimum..=maximum,
         }
         self.cluster.set_conditions(conditions);
     }

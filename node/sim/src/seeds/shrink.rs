@@ -1,4 +1,4 @@
-//! Reduces a failing seed: leaves out faults as long as the same law is still broken (delta debugging, Zeller and
+//! Reduces a failing seed: leaves out faults as long as the same invariant is still broken (delta debugging, Zeller and
 //! Hildebrandt 2002).
 
 use std::{collections::BTreeSet, mem::discriminant};
@@ -8,17 +8,17 @@ use raftdeck_types::ordered::Collect as _;
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
-/// The faults of a failing seed that are needed to break the same law, as far as a number of tries shows.
+/// The faults of a failing seed that are needed to break the same invariant, as far as a number of tries shows.
 #[must_use]
 pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTreeSet<u32> {
-    let Some(law) = failed.violation.as_ref().map(discriminant) else { return BTreeSet::new() };
+    let Some(invariant) = failed.violation.as_ref().map(discriminant) else { return BTreeSet::new() };
     let mut needed: Vec<u32> = failed.counts.injected.clone();
     let mut tries = 0;
     let mut fails_with = |only: &[u32]| {
         tries += 1;
         let only = Some(only.iter().copied().collect_set());
         let outcome = run_seed(failed.seed, &SwarmOptions { only, ..options.clone() });
-        (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(law))
+        (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(invariant))
     };
     let mut part = needed.len().div_ceil(2).max(1);
     while !needed.is_empty() {

@@ -2,7 +2,7 @@
 //!
 //! A run has three phases:
 //!
-//! 1. *Safety.* Faults happen while clients work. A law that is broken after any event ends the run.
+//! 1. *Safety.* Faults happen while clients work. An invariant that is broken after any event ends the run.
 //! 2. *Liveness.* All clocks are set right. A random majority is healed, the other nodes stay broken or get worse. Within a bounded time the
 //!    majority must elect a leader and acknowledge a job. Without this phase, a cluster that does nothing would pass.
 //! 3. *Recovery.* Everything is healed. There must be one leader, and one log and state on all members, with every

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raftdeck_jobs::{Ack, Acks, Claim, JobId, LeaseToken, NewJob, Op, Submit};
 use raftdeck_machine::LogFormat;
 use raftdeck_replica::{
-    group::{self, Retention},
+    group::{self, LogCompaction},
     scheduler::Proposal,
     storage::{LOG, STATE},
 };
@@ -61,7 +61,7 @@ fn pass_time(host: &mut Host, ms: u64) {
 }
 
 fn node() -> Host {
-    let mut host = Host::with_retention(8 << 20, Retention::default());
+    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     apply(&mut host, group::Op::Upgrade(LogFormat::NEWEST));
     pass_time(&mut host, 1_000);
     host

@@ -68,7 +68,7 @@ impl History {
 
         let changes = self.machine.take_changes();
         self.machine.persisted(&changes);
-        self.machine.leave_to_disk(&changes, 0);
+        self.machine.evict(&changes, 0);
         let membership = Membership::of((1..=self.voters).map(NodeId));
         let start = LogStart { index: Index(changes.applied), term, membership };
         self.calls.push(Call::Persist(Box::new(changes), start));
@@ -128,7 +128,7 @@ fn assert_last_call_is_atomic(calls: &[Call]) {
         match &error {
             None => assert!(found == all, "{fault}: the write has succeeded, but is not stored"),
             Some(error) => {
-                assert!(!error.is_damage(), "{fault} is taken for corruption: {error}");
+                assert!(!error.is_corruption(), "{fault} is taken for corruption: {error}");
                 assert!(found == none || found == all, "{fault}: a part of the write is stored after: {error}");
             }
         }

@@ -30,10 +30,10 @@ use crate::{api::state_db::StateDb, context::NodeContext, handle::RequestError};
 pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
 
 /// Time for the state database to reach the wanted entry. It is written every 250 ms.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for the caller to take a part. One that has stopped must not keep the database frozen.
-const TAKEN_WITHIN: Duration = Duration::from_secs(60);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time to remove the copy of a backup.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ impl Backup {
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
         };
-        if !timeout(self.context.limit(CAUGHT_UP_WITHIN), caught_up).await.is_ok_and(|is| is) {
+        if !timeout(self.context.limit(CATCH_UP_TIMEOUT), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
         let (sealed, corrupt) = if with_log {
@@ -189,7 +189,7 @@ impl Backup {
 
     async fn send(&self, part: Part) -> Result<(), Status> {
         let sending = self.parts.send(Ok(BackupPart { part: Some(part) }));
-        match timeout(TAKEN_WITHIN, sending).await {
+        match timeout(ACCEPT_TIMEOUT, sending).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Status::cancelled("the caller has stopped reading")),
         }

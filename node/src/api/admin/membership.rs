@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::{
     api::{
-        call::{CHANGE_MAX, READ_MAX, within},
+        call::{CHANGE_MAX, READ_MAX, with_timeout},
         config::check_addresses,
     },
     context::NodeContext,
@@ -28,7 +28,7 @@ use crate::{
 
 /// The members of the group, as the leader knows them.
 pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply, Status> {
-    let reply = within(context, READ_MAX, async {
+    let reply = with_timeout(context, READ_MAX, async {
         context.handle.control(Control::Read).await?;
         let seen = context.handle.query(|replica, _| MemberView::of(replica)).await?;
         seen.map_err(RequestError::Refused)
@@ -71,9 +71,10 @@ pub(super) async fn remove(
 ) -> Result<wire::ChangeReply, Status> {
     let node = NodeId(request.node);
     if context.handles.len() > 1 && context.group == GroupId::FIRST {
-        within(context, READ_MAX, context.handle.control(Control::Read)).await?;
+        with_timeout(context, READ_MAX, context.handle.control(Control::Read)).await?;
         check_may_leave(context, node)?;
-        within(context, CHANGE_MAX, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node)))).await?;
+        with_timeout(context, CHANGE_MAX, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node))))
+            .await?;
         check_may_leave(context, node)?; // A move to it may have begun in between. None can begin now.
     }
     change(context, Change::Remove { node }).await
@@ -99,7 +100,7 @@ async fn change(context: &NodeContext, change: Change) -> Result<wire::ChangeRep
             context.group.0
         )));
     }
-    let index = within(context, CHANGE_MAX, context.handle.control(Control::Change(change))).await?;
+    let index = with_timeout(context, CHANGE_MAX, context.handle.control(Control::Change(change))).await?;
     Ok(wire::ChangeReply { index: index.0 })
 }
 
@@ -108,7 +109,7 @@ pub(super) async fn transfer(
     context: &NodeContext,
     request: wire::TransferLeadershipRequest,
 ) -> Result<wire::TransferLeadershipReply, Status> {
-    let term = within(context, CHANGE_MAX, async {
+    let term = with_timeout(context, CHANGE_MAX, async {
         context.handle.control(Control::Transfer(NodeId(request.node))).await?;
         context.handle.query(|replica, _| replica.raft().term()).await
     });
@@ -118,7 +119,7 @@ pub(super) async fn transfer(
 /// Compacts this node's log as far as possible.
 pub(super) async fn snapshot(context: &NodeContext) -> Result<wire::SnapshotReply, Status> {
     let start = || context.handle.query(|replica, _| replica.raft().log().start().index);
-    let (before, now) = within(context, CHANGE_MAX, async {
+    let (before, now) = with_timeout(context, CHANGE_MAX, async {
         let before = start().await?;
         match context.handle.control(Control::Compact).await {
             // There is nothing to compact.

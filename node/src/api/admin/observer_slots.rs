@@ -71,7 +71,7 @@ fn surplus<H: Ord>(slots: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<
         (*count, *newest) = (*count + 1, number);
     }
     let own = held.get(asking).map_or(0, |(count, _)| *count);
-    held.into_values().max().filter(|(most, _)| *most > own + 1).map(|(_, newest)| newest)
+    held.into_values().max().filter(|(maximum, _)| *maximum > own + 1).map(|(_, newest)| newest)
 }
 
 impl Slot {

@@ -156,7 +156,7 @@ pub(crate) async fn append(context: &NodeContext, note: Note, outcome: Outcome) 
         return Err(Status::unimplemented("a member cannot read entries of the audit log"));
     }
     let proposal = Proposal::of(Op::Record(Box::new((note, outcome))));
-    super::within(context, RECORD_MAX, context.handle.request(proposal)).await.map(drop)
+    super::with_timeout(context, RECORD_MAX, context.handle.request(proposal)).await.map(drop)
 }
 
 /// Returns `None` if the request was certainly not executed.

@@ -43,7 +43,7 @@ pub(super) const READ_MAX: Duration = Duration::from_millis(1500);
 #[derive(Debug)]
 pub(super) struct Call {
     /// Its time limit.
-    pub(super) within: Duration,
+    pub(super) timeout: Duration,
     audit: Option<Box<Record>>,
     _quota: Option<Permit>,
 }
@@ -57,7 +57,7 @@ impl Call {
         audit: Option<Record>,
     ) -> Result<Call, Status> {
         Ok(Call {
-            within: context.limit(CHANGE_MAX),
+            timeout: context.limit(CHANGE_MAX),
             audit: audit.map(Box::new),
             _quota: caller.take(Resource::RequestBytes, bytes)?,
         })
@@ -65,7 +65,7 @@ impl Call {
 
     /// Extends the time limit of a call that may wait, such as a claim.
     pub(super) fn waiting(self, wait: Option<Duration>) -> Call {
-        Call { within: self.within + wait.unwrap_or_default(), ..self }
+        Call { timeout: self.timeout + wait.unwrap_or_default(), ..self }
     }
 
     /// Whether its entry must be written before it is proposed, which only [`Call::run`] does.
@@ -83,7 +83,7 @@ impl Call {
         if let Some(record) = &self.audit {
             Box::pin(record.begin(context)).await;
         }
-        let applied = timeout(self.within, applied).await.unwrap_or_else(|_| Err(unconfirmed(self.within)));
+        let applied = timeout(self.timeout, applied).await.unwrap_or_else(|_| Err(unconfirmed(self.timeout)));
         self.end(context, applied, outcome)
     }
 
@@ -126,7 +126,7 @@ pub(super) async fn propose_recorded(
 }
 
 /// Waits for an answer of the replica, as one step of a call or for the node itself.
-pub(super) async fn within<T>(
+pub(super) async fn with_timeout<T>(
     context: &NodeContext,
     limit: Duration,
     answer: impl Future<Output = Result<T, RequestError>>,

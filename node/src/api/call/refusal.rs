@@ -100,9 +100,9 @@ fn not_leader(book: &AddressBook, here: NodeId, leader: Option<NodeId>) -> Statu
 }
 
 /// The status of a request that was not confirmed within its time limit.
-pub(crate) fn unconfirmed(within: Duration) -> Status {
-    let within = within.as_millis();
-    Status::unknown(format!("no majority confirmed the request within {within} ms; its outcome is unknown"))
+pub(crate) fn unconfirmed(timeout: Duration) -> Status {
+    let timeout = timeout.as_millis();
+    Status::unknown(format!("no majority confirmed the request within {timeout} ms; its outcome is unknown"))
 }
 
 /// The status of a read on a node that stops.

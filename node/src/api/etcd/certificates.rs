@@ -20,15 +20,15 @@ use webpki::RawPublicKeyEntity;
 use x509_parser::{certificate::X509Certificate, parse_x509_certificate, time::ASN1Time, x509::X509Version};
 
 #[derive(Debug)]
-struct Authorities {
+struct CertificateAuthorities {
     verifier: Arc<dyn ClientCertVerifier>,
     certificates: Vec<CertificateDer<'static>>,
 }
 
 #[derive(Debug)]
 pub(crate) struct ClientCertificates {
-    own: Authorities,
-    named: Option<Authorities>,
+    own: CertificateAuthorities,
+    named: Option<CertificateAuthorities>,
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -62,10 +62,10 @@ pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> String {
     name.unwrap_or_default()
 }
 
-impl Authorities {
-    fn read(path: &Path) -> Result<Authorities, String> {
+impl CertificateAuthorities {
+    fn read(path: &Path) -> Result<CertificateAuthorities, String> {
         let verifier = WebPkiClientVerifier::builder_with_provider(read_authorities(path)?, provider()).build();
-        Ok(Authorities {
+        Ok(CertificateAuthorities {
             verifier: verifier.map_err(|error| error.to_string())?,
             certificates: read_certificates(path)?,
         })
@@ -86,12 +86,9 @@ impl Authorities {
             &parsed.signature_value.data,
             provider().signature_verification_algorithms.all,
         );
-        let mut issuers = self
-            .certificates
-            .iter()
-            .flat_map(parse)
-            .filter(|authority| authority.subject().as_raw() == parsed.issuer().as_raw());
-        if !issuers.any(|authority| has_signed(&authority, algorithms, signed, signature)) {
+        let mut issuers =
+            self.certificates.iter().flat_map(parse).filter(|ca| ca.subject().as_raw() == parsed.issuer().as_raw());
+        if !issuers.any(|ca| has_signed(&ca, algorithms, signed, signature)) {
             return Err(CertificateError::UnknownIssuer.into());
         }
         let is_valid =
@@ -110,7 +107,7 @@ impl ClientCertificates {
     /// # Errors
     /// Names the file, and what is wrong with it.
     pub(crate) fn read(own: &Path, named: Option<&Path>) -> Result<ClientCertificates, String> {
-        let (own, named) = (Authorities::read(own)?, named.map(Authorities::read).transpose()?);
+        let (own, named) = (CertificateAuthorities::read(own)?, named.map(CertificateAuthorities::read).transpose()?);
         let subjects = named
             .iter()
             .chain([&own])

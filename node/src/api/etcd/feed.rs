@@ -65,10 +65,10 @@ impl Feed {
         Ok(Watcher { feed: Arc::clone(self), id: watches.add(interest, start, Arc::clone(wake)) })
     }
 
-    /// The ranges of the first `most` watches, and the number of all watches.
-    pub(super) fn watched(&self, most: usize) -> (Vec<Span>, usize) {
+    /// The ranges of the first `maximum` watches, and the number of all watches.
+    pub(super) fn watched(&self, maximum: usize) -> (Vec<Span>, usize) {
         let watches = self.lock();
-        (watches.spans().take(most).cloned().collect(), watches.spans().len())
+        (watches.spans().take(maximum).cloned().collect(), watches.spans().len())
     }
 
     /// See [`Watches::advance`]. Also returns how long to pause before the next call.

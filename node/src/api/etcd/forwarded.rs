@@ -8,7 +8,7 @@ use tonic::Status;
 use super::leader::execute;
 use crate::{
     access::Caller,
-    api::call::{CHANGE_MAX, refusal::session_refused, within},
+    api::call::{CHANGE_MAX, refusal::session_refused, with_timeout},
     context::NodeContext,
 };
 
@@ -25,8 +25,9 @@ pub(crate) async fn serve_forwarded(
     let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let audit = (!request.audit.is_empty()).then(|| decode(&request.audit)).transpose();
     let audit = audit.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let reply =
-        within(context, CHANGE_MAX, execute(&context.handle, op, session, audit)).await?.map_err(session_refused)?;
+    let reply = with_timeout(context, CHANGE_MAX, execute(&context.handle, op, session, audit))
+        .await?
+        .map_err(session_refused)?;
     let applied = context.handle.replica_state().borrow().applied;
     Ok(Outcome::Keys(wire::KeysReply { reply: encode(&reply, 256).into(), applied }))
 }

@@ -13,7 +13,7 @@ use crate::handle::{Control, Handle, Proposal, RequestError};
 
 /// After this time an operation is proposed although another is in flight. Only the log can say that it was not done: it may be a
 /// call that is sent again.
-const TURN_WITHIN: Duration = Duration::from_secs(2);
+const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits for the end of the operation in flight. Small operations go first then, and large ones follow one at a time.
 async fn take_turn<'a>(handle: &'a Handle, op: &Op) -> Option<MutexGuard<'a, ()>> {
@@ -42,7 +42,7 @@ pub(crate) async fn execute(
         return with_values(handle, reply.ok_or(RequestError::Stopping)?).await.map(Ok);
     }
     let must_wait = op.waits_for_others() && handle.replica_state().borrow().keys_in_flight.is_some();
-    let _turn = if must_wait { Box::pin(timeout(TURN_WITHIN, take_turn(handle, &op))).await.ok() } else { None };
+    let _turn = if must_wait { Box::pin(timeout(TURN_TIMEOUT, take_turn(handle, &op))).await.ok() } else { None };
     match handle.request(Proposal { session, audit, ..Proposal::of(op) }).await.map(|applied| applied.reply) {
         Ok(group::Reply::Keys(reply)) => with_values(handle, *reply).await.map(Ok),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),

@@ -413,7 +413,7 @@ impl Store {
         self.check_not_set_back().map(|()| found)
     }
 
-    /// What was read from a replica that is being refilled is not passed on: it lacks keys, and the users that guard them.
+    /// What was read from a replica that is being resynced is not passed on: it lacks keys, and the users that guard them.
     fn check_not_set_back(&self) -> Result<(), Status> {
         if self.handle().replica_state().borrow().is_set_back {
             return Err(Status::unavailable("this node is resyncing; ask another one"));

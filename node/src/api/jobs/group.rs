@@ -20,7 +20,7 @@ use crate::{
         call::{
             CHANGE_MAX,
             refusal::{refused, stopping},
-            until_readable, within,
+            until_readable, with_timeout,
         },
         state_db::StateDb,
     },
@@ -97,7 +97,7 @@ impl LocalGroup for Group {
         self.context.retention()
     }
 
-    async fn confirm(&self, min_index: u64) -> Result<(), Status> {
+    async fn read_barrier(&self, min_index: u64) -> Result<(), Status> {
         until_readable(&self.context, min_index).await
     }
 
@@ -122,7 +122,7 @@ impl LocalGroup for Group {
     }
 
     async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, Status> {
-        within(&self.context, CHANGE_MAX, self.handle().request(Proposal::of(op))).await
+        with_timeout(&self.context, CHANGE_MAX, self.handle().request(Proposal::of(op))).await
     }
 }
 

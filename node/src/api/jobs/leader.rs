@@ -7,7 +7,7 @@ use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Op, Reply};
 use raftdeck_protocol::{LocalGroup as _, lookups::readings_for, unexpected};
-use raftdeck_replica::group::{Applied, Prospect, audited::outcome_of_jobs};
+use raftdeck_replica::group::{Applied, Prediction, audited::outcome_of_jobs};
 use raftdeck_shared::wire::{self, answer::Outcome, call};
 use tonic::Status;
 
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::call::{CHANGE_MAX, scope, until_readable, within},
+    api::call::{CHANGE_MAX, scope, until_readable, with_timeout},
     handle::Proposal,
 };
 
@@ -40,10 +40,10 @@ impl Leader {
     }
 
     /// Says what would become of an operation, without executing it.
-    pub(super) async fn predict(&self, request: call::Request, caller: &Caller) -> Result<Prospect, Status> {
+    pub(super) async fn predict(&self, request: call::Request, caller: &Caller) -> Result<Prediction, Status> {
         self.group.must_lead()?;
         let mut proposal = stream::prepare(&self.group, request, caller)?.0.proposal;
-        self.group.confirm(0).await?;
+        self.group.read_barrier(0).await?;
         if let Op::Submit(submit) = &mut proposal.op
             && submit.needs_check()
         {
@@ -107,7 +107,7 @@ impl Leader {
     pub(super) async fn open_session(&self, caller: &Caller) -> Result<u64, Status> {
         let mut proposal = Proposal::of(Op::OPEN_SESSION);
         scope::confine(&mut proposal, &caller.principal)?;
-        let applied = within(&self.group.context, CHANGE_MAX, self.group.handle().request(proposal)).await?;
+        let applied = with_timeout(&self.group.context, CHANGE_MAX, self.group.handle().request(proposal)).await?;
         match Applied::of_jobs(applied).reply {
             Reply::SessionOpened { session } => Ok(session.0 ^ self.group.session_mask()),
             other => Err(unexpected(&other)),

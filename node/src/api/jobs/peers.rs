@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use raftdeck_protocol::Memory;
+use raftdeck_protocol::VolatileState;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{calls::CALLS_MAX, client::Client};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -41,7 +41,7 @@ pub(super) struct Peers {
     lanes: Vec<Lane>,
     /// For reads that do not wait, on the streams of `client`.
     reads: Lane,
-    pub(super) memory: Memory,
+    pub(super) volatile_state: VolatileState,
     pub(super) page_ends: PageEnds,
 }
 
@@ -53,7 +53,14 @@ impl Peers {
         // A cancelled call returns its place at once, but stays on the stream until it is answered.
         let extra = || Lane { client: client.for_node(groups), places: Semaphore::new(CALLS_MAX * 7 / 8) };
         let lanes = iter::once(shared).chain(iter::repeat_with(extra).take(EXTRA_LANES)).collect();
-        Peers { client, waiting, lanes, reads, memory: Memory::default(), page_ends: PageEnds::default() }
+        Peers {
+            client,
+            waiting,
+            lanes,
+            reads,
+            volatile_state: VolatileState::default(),
+            page_ends: PageEnds::default(),
+        }
     }
 
     /// Takes a place on the first lane that has one, so that calls share as few frames as possible.

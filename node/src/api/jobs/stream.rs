@@ -3,7 +3,7 @@
 //! The calls of a frame are checked and handed to the replica in one go, and its replies come back over one queue. Most
 //! calls need no task, timer or channel of their own. Answers that are ready at the same time leave as one frame.
 //!
-//! Laws:
+//! Invariants:
 //! - every call is answered once, unless the stream breaks: by its outcome, by "cancelled" or, at its deadline, by "unknown";
 //! - at most [`CALLS_MAX`] calls are pending; until there is room, no further frame is read.
 
@@ -358,7 +358,7 @@ impl CallStream {
                     self.lookups.push(Box::pin(async move { (number, outcome.await) }));
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
-                    let (leader, deadline) = (Arc::clone(leader), now + call.within);
+                    let (leader, deadline) = (Arc::clone(leader), now + call.timeout);
                     self.pending.insert(number, Pending { leader, details, convert, deadline, call });
                     proposals.push((number, proposal));
                 }
@@ -458,7 +458,7 @@ impl CallStream {
         let now = Instant::now();
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
-            let outcome = Err(unconfirmed(pending.call.within));
+            let outcome = Err(unconfirmed(pending.call.timeout));
             let outcome = pending.call.end(&pending.leader.group.context, outcome, outcome_of_jobs);
             self.answer(number, outcome.and_then(|applied| (pending.convert)(pending.details, applied)));
         }

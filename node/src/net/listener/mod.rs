@@ -1,6 +1,6 @@
 //! Serves the connections of a listener, a bounded number at a time.
 //!
-//! Laws:
+//! Invariants:
 //! - idle connections keep no client out. If all slots are taken, a new connection gets the slot of the one that has been
 //!   without a call for longest. The client of that one is told with GOAWAY, and connects again for its next call;
 //! - at most [`CONNECTIONS_MAX`] connections have calls at a time. [`RESERVED`] more are for a kind of calls, so that operators
@@ -59,7 +59,7 @@ const WINDOW_BYTES: u32 = 256 << 20;
 const HTTP2_FRAME_BYTES_MAX: u32 = 64 << 10;
 
 /// Time for a client to close a connection that has lost its slot.
-const CLOSED_WITHIN: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The services of a listener, and how they are served.
 #[derive(Clone, Debug)]
@@ -157,9 +157,9 @@ async fn serve_one(
     let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, refusals: Arc::clone(&gate.refusals) };
     let evicted = async {
         slot.lost().await;
-        sleep(CLOSED_WITHIN).await;
+        sleep(CLOSE_TIMEOUT).await;
         while slot.has_calls() {
-            sleep(CLOSED_WITHIN).await;
+            sleep(CLOSE_TIMEOUT).await;
         }
     };
     let cuts = async {
@@ -291,7 +291,7 @@ mod tests {
             stream
         };
         let connections: Vec<_> = (0..CONNECTIONS).map(connect).collect();
-        let (mut alive, mut turns, mut most) = (tasks.num_alive_tasks(), 0, 0);
+        let (mut alive, mut turns, mut maximum) = (tasks.num_alive_tasks(), 0, 0);
         while connections.iter().any(|stream| stream.peek(&mut [0]).is_err()) {
             if turn.is_zero() {
                 yield_now().await;
@@ -299,15 +299,15 @@ mod tests {
                 advance(turn).await;
             }
             let now = tasks.num_alive_tasks();
-            (alive, turns, most) = (now, turns + 1, most.max(now.saturating_sub(alive)));
+            (alive, turns, maximum) = (now, turns + 1, maximum.max(now.saturating_sub(alive)));
         }
-        (turns, most)
+        (turns, maximum)
     }
 
     #[tokio::test(start_paused = true)]
     async fn other_tasks_have_their_turn_between_connections_that_come_at_once() {
-        let (_, most) = connect_at_once(Duration::ZERO).await;
-        assert!(most <= 4, "{most} tasks were begun without a turn for this one");
+        let (_, maximum) = connect_at_once(Duration::ZERO).await;
+        assert!(maximum <= 4, "{maximum} tasks were begun without a turn for this one");
     }
 
     #[tokio::test(start_paused = true)]

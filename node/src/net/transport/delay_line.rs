@@ -1,6 +1,6 @@
 //! Messages that a link fault delays.
 //!
-//! Laws:
+//! Invariants:
 //! - the queue is bounded in number and in bytes; messages beyond that are dropped, as in every full queue of the transport;
 //! - messages leave in the order in which they came, whatever their delays. Only those that are reordered leave later.
 

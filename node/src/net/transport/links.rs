@@ -47,7 +47,7 @@ struct Link {
     failing_since: Option<Instant>,
     warned: Option<(Instant, ProblemCause)>,
     problem: Option<Problem>,
-    heard_at: Option<Instant>,
+    last_contact_at: Option<Instant>,
     timer: RoundTripTimer,
     round_trips: Latency,
     /// Attempts to connect that have failed.
@@ -85,14 +85,14 @@ impl Links {
     #[must_use]
     pub fn view(&self, peer: NodeId) -> (LinkState, Option<Duration>) {
         let links = self.links.lock().expect("no holder panics");
-        let (up, heard_at) = links.get(&peer).map_or((false, None), |link| (link.up, link.heard_at));
+        let (up, last_contact_at) = links.get(&peer).map_or((false, None), |link| (link.up, link.last_contact_at));
         drop(links);
         let state = match (self.faults.is_cut(peer), up) {
             (true, _) => LinkState::Cut,
             (false, true) => LinkState::Up,
             (false, false) => LinkState::Down,
         };
-        (state, heard_at.map(|at| at.elapsed()))
+        (state, last_contact_at.map(|at| at.elapsed()))
     }
 
     /// How long a peer took to answer heartbeats.
@@ -136,10 +136,10 @@ impl Links {
         }
     }
 
-    pub(super) fn heard(&self, peer: NodeId, messages: &[RaftMessage]) {
+    pub(super) fn record_contact(&self, peer: NodeId, messages: &[RaftMessage]) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
-        link.heard_at = Some(Instant::now());
+        link.last_contact_at = Some(Instant::now());
         let now_us = self.now_us();
         for body in messages.iter().filter_map(|message| message.body.as_ref()) {
             if let Some(round_trip) = link.timer.read(body, now_us) {

@@ -31,8 +31,8 @@ pub use self::{
 /// Version of the protocol between nodes.
 const PROTOCOL: u32 = 1;
 
-/// For [`Me::answer_within`], with the default timing.
-pub const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// For [`Me::answer_timeout`], with the default timing.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Largest frame: a whole bulk is one entry.
 const FRAME_BYTES_MAX: usize = 16 << 20;
@@ -52,7 +52,7 @@ pub struct Me {
     pub config: SharedConfig,
     pub credentials: Credentials,
     /// Time for a peer to answer in each step of a connection.
-    pub answer_within: Duration,
+    pub answer_timeout: Duration,
     /// Each frame of messages is held back for so long: the setting `timing.message_delay_ms`.
     pub message_delay: Duration,
 }

@@ -79,7 +79,7 @@ const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
     let gate = Gate::for_nodes(tls, &receiver.handles, Arc::clone(&receiver.book));
-    let silent_max = receiver.me.answer_within;
+    let silent_max = receiver.me.answer_timeout;
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
@@ -109,7 +109,7 @@ impl Peer for Receiver {
             biased;
             first = frames.message() => first?,
             _ = self.unknown.add() => return Err(Status::resource_exhausted("too many streams without a hello")),
-            () = sleep(self.me.answer_within) => return Err(Status::deadline_exceeded("timed out waiting for a hello")),
+            () = sleep(self.me.answer_timeout) => return Err(Status::deadline_exceeded("timed out waiting for a hello")),
         };
         let Some(wire::PeerFrame { frame: Some(Frame::Hello(hello)) }) = first else {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
@@ -196,7 +196,7 @@ async fn read(
         if links.faults.stops(Way::In, from, batch.messages.len()) {
             continue;
         }
-        links.heard(from, &batch.messages);
+        links.record_contact(from, &batch.messages);
         links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
         // Release 0.1 sends only its hybrid clock.
         let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };

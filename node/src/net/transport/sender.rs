@@ -156,7 +156,7 @@ impl Outgoing {
 
 /// Opens a stream, and checks the node at its other end.
 async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) -> Result<Open, NotConnected> {
-    let dial = Dial::within(me.answer_within).to(peer, book.is_remote_allowed());
+    let dial = Dial::within(me.answer_timeout).to(peer, book.is_remote_allowed());
     let (channel, round_trip) = me.credentials.connect(address, dial).await?;
     let mut client =
         PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
@@ -228,7 +228,7 @@ async fn send_until_broken(
         let messages = tokio::select! {
             first = next(&mut first, waiting) => match first {
                 Some(first) => {
-                    let mut messages = gather(first, waiting);
+                    let mut messages = batch(first, waiting);
                     links.stamp(peer, &mut messages);
                     apply_link_fault(peer, links, messages, &mut line)
                 }
@@ -319,7 +319,7 @@ async fn send(
 }
 
 /// The first message and those behind it in the queue, as many as fit a frame.
-fn gather(first: wire::RaftMessage, waiting: &mut Messages) -> Vec<wire::RaftMessage> {
+fn batch(first: wire::RaftMessage, waiting: &mut Messages) -> Vec<wire::RaftMessage> {
     let mut bytes = payload_bytes(&first);
     let mut messages = vec![first];
     while messages.len() < FRAME_MESSAGES_MAX && bytes < FRAME_FULL_BYTES {

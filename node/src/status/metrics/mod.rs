@@ -1,6 +1,6 @@
 //! Metrics for Prometheus, and the health of the node for probes, over HTTP without TLS.
 //!
-//! Laws:
+//! Invariants:
 //! - metrics are read from the status for each scrape, so they cost nothing otherwise;
 //! - the number of labels is bounded: no id or key of a job is one, and only the busiest queues have lines of their own;
 //! - metrics about jobs come from the leader of their group alone, so a sum over all nodes is right;
@@ -31,7 +31,7 @@ use crate::{access::Tls, context::NodeContext};
 /// Most connections at a time.
 const CONNECTIONS_MAX: usize = 64;
 
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause after an accept has failed.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -71,7 +71,7 @@ async fn serve_one(stream: TcpStream, source: Source) {
         async move { Ok::<_, Infallible>(answer(&source, request.uri().path(), None).await) }
     });
     let serving = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-    let _ = timeout(ANSWERED_WITHIN, serving).await; // The client will ask again.
+    let _ = timeout(ANSWER_TIMEOUT, serving).await; // The client will ask again.
 }
 
 /// `watches` is their number, at the port for clients of etcd.

@@ -1,6 +1,6 @@
 //! Makes one connection to a node.
 //!
-//! Laws:
+//! Invariants:
 //! - the addresses of a name are tried side by side, each a moment after the one before, and the first that works is used;
 //! - the time limit counts for each address and each step, not for the lookup. It grows with the round trip that was measured;
 //! - while a name server is slow, the last known addresses are tried, too.

@@ -16,7 +16,7 @@
 //! read_only = true
 //! ```
 //!
-//! Laws:
+//! Invariants:
 //! - a mistake gives one message with its line. The wrong value is ignored, all others apply, and the console opens;
 //! - a mistake never switches a protection off. Unless it is only about colours, the console is read-only.
 
@@ -69,7 +69,7 @@ struct Context {
 
 impl Context {
     /// Its paths are relative to the folder of the file, or to the home folder after `~/`.
-    fn options(self, folder: &Path) -> Result<(ClusterArgs, bool), &'static str> {
+    fn options(self, directory: &Path) -> Result<(ClusterArgs, bool), &'static str> {
         let Context { cluster, connect, dir, cert, ca, token_file, read_only } = self;
         if [cluster.is_some(), !connect.is_empty(), dir.is_some()].into_iter().filter(|is| *is).count() != 1 {
             return Err("expected exactly one of connect, cluster and dir");
@@ -79,7 +79,7 @@ impl Context {
         }
         let whole = |path: PathBuf| match (path.strip_prefix("~"), env::home_dir()) {
             (Ok(rest), Some(home)) => home.join(rest),
-            _ => folder.join(path),
+            _ => directory.join(path),
         };
         let [cluster, dir, cert, ca, token_file] = [cluster, dir, cert, ca, token_file].map(|path| path.map(whole));
         Ok((ClusterArgs { cluster, connect, dir, cert, ca, token_file, ignores_environment: true }, read_only))

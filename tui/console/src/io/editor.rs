@@ -24,9 +24,9 @@ fn edit_with(editor: &str, text: &str) -> anyhow::Result<String> {
     let words = verbs::split(editor).map_err(anyhow::Error::msg).context("$EDITOR")?;
     let (program, arguments) = words.split_first().context("$EDITOR names no program")?;
     // The text may be a secret, and editors leave backups beside the file.
-    let folder =
+    let directory =
         tempfile::Builder::new().prefix("raftdeck-").permissions(fs::Permissions::from_mode(0o700)).tempdir()?;
-    let path = folder.path().join("value");
+    let path = directory.path().join("value");
     fs::write(&path, text)?;
     let status = Command::new(program).args(arguments).arg(&path).status();
     let status = status.with_context(|| format!("cannot run the editor {program} (set $EDITOR)"))?;

@@ -1,6 +1,6 @@
 //! Runs a lesson on the cluster of the console, or in the simulator. On a cluster it has a thread of its own, because it mostly waits.
 //!
-//! Law: it changes the cluster only when the reader goes on. At the beginning of a step it checks that the cluster is as the step
+//! Invariant: it changes the cluster only when the reader goes on. At the beginning of a step it checks that the cluster is as the step
 //! before has left it, because the reader has all keys of the console.
 
 use std::{
@@ -33,7 +33,7 @@ use crate::{
     history::simulation::Simulation,
     model::{
         Model, Source,
-        lesson::{News, Order, Progress},
+        lesson::{LessonState, News, Order},
         msg::{Body, Msg},
     },
     style::theme::Tone,
@@ -67,7 +67,7 @@ pub(crate) fn start(
 /// Simulates a lesson to its end, and shows its first text. The reader then moves back and forth in what has happened.
 pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: &Lesson) -> anyhow::Result<()> {
     let mut stretches = super::simulator::start(&simulation).context("cannot simulate")?;
-    let mut progress = Progress::simulated(lesson);
+    let mut progress = LessonState::simulated(lesson);
     let mut first = stretches.recv().await.context("the simulation did not begin")?;
     first.records.retain(|record| !progress.read(record));
     playback::open_simulation(model, simulation, first);

@@ -9,7 +9,7 @@ use futures_util::future::join3;
 use raftdeck_control::{
     caller::Caller,
     cluster::Target,
-    launch::{Folder, Log},
+    launch::{ClusterDirectory, Log},
 };
 use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::NodeId, task, wire::ProcessLogRequest};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
@@ -118,11 +118,11 @@ impl Rpc {
             Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),
             Effect::Stop(act) => self.runner.stop(act),
             Effect::Tab { act, node, close } => self.spawn(act, async move {
-                let tab = move |folder: &Folder, node: &NodeEntry| match close {
-                    true => folder.close_ended_tab(node),
-                    false => folder.show_tab(node),
+                let tab = move |directory: &ClusterDirectory, node: &NodeEntry| match close {
+                    true => directory.close_ended_tab(node),
+                    false => directory.show_tab(node),
                 };
-                rpc.in_folder(node, tab).await
+                rpc.in_directory(node, tab).await
             }),
             Effect::Ask(list, part, request) => self.answer(async move {
                 let read = match part {
@@ -144,15 +144,15 @@ impl Rpc {
 
     /// The file of a local node also has its earlier runs, and is there while the node is down.
     async fn read_log(&self, id: NodeId, address: &str) -> Result<Vec<String>, String> {
-        let read = |folder: &Folder, node: &NodeEntry| {
-            Log::new(folder.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())
+        let read = |directory: &ClusterDirectory, node: &NodeEntry| {
+            Log::new(directory.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())
         };
         let ask = || {
             self.reader.admin((address, None), ProcessLogRequest {}, |mut admin, request| async move {
                 admin.process_log(request).await
             })
         };
-        let text = match self.in_folder(id, read).await {
+        let text = match self.in_directory(id, read).await {
             Ok(lines) if !lines.is_empty() => lines,
             _ => ask().await.map_err(|why| clean(&why))?.lines,
         };
@@ -165,16 +165,16 @@ impl Rpc {
     }
 
     /// Runs `work` on a node of the folder, on another thread because it may block.
-    async fn in_folder<T: Send + 'static>(
+    async fn in_directory<T: Send + 'static>(
         &self,
         node: NodeId,
-        work: impl FnOnce(&Folder, &NodeEntry) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&ClusterDirectory, &NodeEntry) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let folder = self.reader.target.folder.clone().ok_or("the files of this node are not on this machine")?;
+        let directory = self.reader.target.directory.clone().ok_or("the files of this node are not on this machine")?;
         let work = task::spawn_blocking(move || {
-            let folder = Folder::open(&folder.dir)?;
-            let entry = folder.file.nodes.iter().find(|entry| entry.id == node).cloned();
-            work(&folder, &entry.ok_or("this node does not run in the folder of the cluster")?)
+            let directory = ClusterDirectory::open(&directory.dir)?;
+            let entry = directory.file.nodes.iter().find(|entry| entry.id == node).cloned();
+            work(&directory, &entry.ok_or("this node does not run in the folder of the cluster")?)
         });
         work.await.map_err(|e| e.to_string())?
     }

@@ -37,8 +37,8 @@ fn ansi(buffer: &Buffer) -> String {
 }
 
 /// Writes the three files into a folder, named by the time. Returns the path of the text.
-pub(crate) fn write(buffer: Buffer, theme: Theme, folder: &Path, unix_ms: u64) -> io::Result<PathBuf> {
-    let path = folder.join(format!("raftdeck-screen-{unix_ms}.txt"));
+pub(crate) fn write(buffer: Buffer, theme: Theme, directory: &Path, unix_ms: u64) -> io::Result<PathBuf> {
+    let path = directory.join(format!("raftdeck-screen-{unix_ms}.txt"));
     let (text, ansi) = (text(&buffer), ansi(&buffer));
     for (kind, content) in [("txt", text), ("ansi", ansi), ("svg", svg(&[(buffer, 0)], theme))] {
         io::Write::write_all(&mut fs::File::create_new(path.with_extension(kind))?, content.as_bytes())?;
@@ -68,11 +68,11 @@ mod tests {
 
     #[test]
     fn an_existing_screenshot_is_not_overwritten() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let buffer = Buffer::empty(Rect::new(0, 0, 2, 1));
-        let path = write(buffer.clone(), Theme::Dark, folder.path(), 7).unwrap();
+        let path = write(buffer.clone(), Theme::Dark, directory.path(), 7).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "\n");
         assert!(fs::read_to_string(path.with_extension("svg")).unwrap().starts_with("<svg "));
-        assert!(write(buffer, Theme::Dark, folder.path(), 7).is_err());
+        assert!(write(buffer, Theme::Dark, directory.path(), 7).is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! A simulated cluster as a source of the console. The simulator runs on its own thread, and its frames become the same
 //! facts that real nodes report over the network.
 //!
-//! Law: the simulation is ahead by a bounded number of frames at most, and waits while the console takes none. So the
+//! Invariant: the simulation is ahead by a bounded number of frames at most, and waits while the console takes none. So the
 //! console controls its time.
 
 use std::{
@@ -33,7 +33,7 @@ const AHEAD_MAX: usize = 256;
 /// The address of a simulated node.
 const NOWHERE: &str = "simulated";
 
-/// The name of the simulator's thread. A panic there is caught, and shown as a broken law.
+/// The name of the simulator's thread. A panic there is caught, and shown as a broken invariant.
 pub(crate) const THREAD: &str = "simulation";
 
 /// Starts the simulator. It ends when the receiver is dropped.

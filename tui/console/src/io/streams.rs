@@ -4,7 +4,7 @@
 //! Connecting --snapshot--> Live --broken--> Retrying{at} --time--> Connecting
 //! ```
 //!
-//! Laws:
+//! Invariants:
 //! - a node that fails affects no other node's task, and the event loop only by a message;
 //! - of the statuses of a node only the newest is kept, so a slow screen shows it late but never shows an old one;
 //! - observations go into the bounded queue or are counted as dropped, so memory does not grow with a fast node;
@@ -265,8 +265,8 @@ impl Watch {
 
     /// Waits for the next event. Reports the node as silent if none arrives for too long.
     async fn next(&self, stream: &mut Streaming<ObserveEvent>) -> Result<Option<ObserveEvent>, tonic::Status> {
-        let heard = Instant::now();
-        let mut due = heard + SILENT_AFTER;
+        let last_contact = Instant::now();
+        let mut due = last_contact + SILENT_AFTER;
         loop {
             match timeout_at(due, stream.message()).await {
                 Ok(next) => return next,
@@ -276,7 +276,7 @@ impl Watch {
                 },
             }
         }
-        let since_run_ms = self.sender.clock.now().run_ms.saturating_sub(ms(heard.elapsed()));
+        let since_run_ms = self.sender.clock.now().run_ms.saturating_sub(ms(last_contact.elapsed()));
         self.send(NodeMsg::Silent { since_run_ms }).await;
         let next = stream.message().await;
         if next.is_ok() {

@@ -1,6 +1,6 @@
 //! Sets up the terminal, and restores it however the console ends.
 //!
-//! Laws:
+//! Invariants:
 //! - [`leave`] can be called at any time, any number of times, from any thread: the guard and the panic hook both call it, and
 //!   only the first call has an effect;
 //! - the console never queries the terminal: if no answer came (tmux, a slow link), the start would hang;

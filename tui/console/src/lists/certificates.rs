@@ -28,8 +28,8 @@ const CLIENT: FormSpec =
 async fn read(reader: Reader, _: Request) -> Answer {
     let file = reader.target.file.as_ref().ok_or("they are beside the cluster file: name it with --cluster")?;
     let tls = file.tls.as_ref().ok_or("the cluster has no TLS")?;
-    let folder = tls.folder(&reader.target.location.cluster_file("certificates")?);
-    let state = folder.display().to_string();
-    let all = task::spawn_blocking(move || listed(&folder)).await??;
+    let directory = tls.folder(&reader.target.location.cluster_file("certificates")?);
+    let state = directory.display().to_string();
+    let all = task::spawn_blocking(move || listed(&directory)).await??;
     Ok(Table { state, ..all.iter().map(Listed::row).collect() })
 }

@@ -84,7 +84,7 @@ pub(crate) enum Phase {
 
 /// How far the reader is.
 #[derive(Clone, Debug)]
-pub(crate) struct Progress {
+pub(crate) struct LessonState {
     pub(crate) title: String,
     pub(crate) steps: Vec<String>,
     pub(crate) pages: Vec<Page>,
@@ -114,9 +114,9 @@ pub(crate) struct Progress {
     pub(crate) shows_keys: bool,
 }
 
-impl Progress {
-    pub(crate) fn new(lesson: &Lesson) -> Progress {
-        Progress {
+impl LessonState {
+    pub(crate) fn new(lesson: &Lesson) -> LessonState {
+        LessonState {
             title: lesson.title.clone(),
             steps: lesson.steps.iter().map(|step| step.name.clone()).collect(),
             pages: Vec::new(),
@@ -139,9 +139,9 @@ impl Progress {
         }
     }
 
-    /// A lesson in the simulator, before [`Progress::read`] has taken its lines.
-    pub(crate) fn simulated(lesson: &Lesson) -> Progress {
-        Progress { is_simulated: true, phase: Phase::Ended, has_acted: true, ..Progress::new(lesson) }
+    /// A lesson in the simulator, before [`LessonState::read`] has taken its lines.
+    pub(crate) fn simulated(lesson: &Lesson) -> LessonState {
+        LessonState { is_simulated: true, phase: Phase::Ended, has_acted: true, ..LessonState::new(lesson) }
     }
 
     /// Takes a line of a simulated lesson. Returns false if it is not for the reader, but for the cluster.
@@ -227,7 +227,7 @@ impl Progress {
     }
 }
 
-impl Progress {
+impl LessonState {
     pub(crate) fn add(&mut self, part: Part, now_ms: u64) {
         if let Some(since_ms) = self.acts_since.take() {
             self.acts = Some((since_ms, now_ms));

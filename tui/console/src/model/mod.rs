@@ -36,7 +36,7 @@ use self::{
     bindings::{Action, Place},
     form::Form,
     keymap::Keymap,
-    lesson::Progress,
+    lesson::LessonState,
     listing::{Listing, Page},
     msg::ActId,
     range::Range,
@@ -236,7 +236,7 @@ pub(crate) struct Model {
     pub(crate) playback: Option<Playback>,
     pub(crate) source: Source,
     /// The lesson that is taken.
-    pub(crate) lesson: Option<Box<Progress>>,
+    pub(crate) lesson: Option<Box<LessonState>>,
 
     pub(crate) view: View,
     /// The views to which `esc` goes back, each once; the last was the one before.

@@ -86,7 +86,7 @@ fn the_groups_are_drawn_at_any_size() {
 }
 
 #[test]
-fn other_groups_and_deleted_replicas_break_no_law() {
+fn other_groups_and_deleted_replicas_break_no_invariant() {
     let mut console = in_g3(6);
     // Both are late, and about g1, which another node leads in the same term.
     console.status(status(1, 1, 6));
@@ -154,7 +154,7 @@ fn groups_that_lose_the_same_leader_share_their_events() {
 }
 
 #[test]
-fn a_mark_does_not_follow_to_another_group_and_a_question_names_its_key() {
+fn a_mark_does_not_follow_to_another_group_and_a_confirmation_names_its_key() {
     let mut console = console(3);
     let answer = |console: &mut TestConsole, names: [&'static str; 2]| {
         let keys = names.map(|name| wire::KeyRow { whole_key: name.into(), ..Default::default() }).into();

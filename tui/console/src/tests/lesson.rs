@@ -12,7 +12,7 @@ use super::{
 use crate::{
     io,
     model::{
-        lesson::{News, Order, Progress, Text},
+        lesson::{LessonState, News, Order, Text},
         msg::{Body, Effect},
     },
 };
@@ -22,7 +22,7 @@ const LESSON: &str =
 
 fn console() -> TestConsole {
     let mut console = TestConsole::healthy();
-    console.model.lesson = Some(Box::new(Progress::new(&Lesson::parse(LESSON).unwrap())));
+    console.model.lesson = Some(Box::new(LessonState::new(&Lesson::parse(LESSON).unwrap())));
     console
 }
 
@@ -120,7 +120,7 @@ fn a_changed_cluster_is_put_right_and_a_free_reader_has_all_keys() {
     assert_eq!(console.press(KeyCode::Esc), [Effect::Quit]);
 }
 
-/// Law: a simulated lesson shows the same pages with the same keys, without a cluster.
+/// Invariant: a simulated lesson shows the same pages with the same keys, without a cluster.
 #[tokio::test]
 async fn a_simulated_lesson_is_read_like_a_real_one() {
     let scenario = "title A cut\ncluster 3 slow\nlead n1\nuntil equal\nstep One\nsay n1 leads in term {term}.\nstep Two\n\

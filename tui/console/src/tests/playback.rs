@@ -114,8 +114,8 @@ fn at_goes_to_a_time_of_day() {
 
 #[test]
 fn a_recording_shows_the_recorded_screen() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("a.jsonl");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.jsonl");
     let mut console = TestConsole::healthy();
     let mut writer = Writer::begin(&file, &console.model.live, &console.model.history).unwrap();
     assert!(

@@ -268,8 +268,8 @@ fn a_recording_of_a_seed_shows_its_faults() {
     let options = SwarmOptions { seconds: 2, nodes: Some(3), groups: 1, only: None, transcript: false };
     let mut console = Console::new(simulation::of_seed(3, options, String::new()));
     assert!(lines(&console)[0].starts_with("# seed 3: 3 nodes, faults: "));
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("a.jsonl");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.jsonl");
     let mut writer = Writer::begin(&file, &console.model.live, &console.model.history).unwrap();
     console.type_keys(":until fault\n");
     assert!(lines(&console).iter().any(|line| line.starts_with("> fault ")));

@@ -189,7 +189,7 @@ fn a_title_has_no_payload_and_no_value() {
 }
 
 #[test]
-fn a_question_takes_no_yes_until_its_own_read_has_ended() {
+fn a_confirmation_takes_no_yes_until_its_own_read_has_ended() {
     let mut console = TestConsole::healthy();
     let Some(Effect::Bind { act, commands }) = acts(console.enter("keys delete a")).pop() else {
         panic!("nothing is read")

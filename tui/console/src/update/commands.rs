@@ -1,7 +1,7 @@
 //! Commands from the console. Keys, forms and the palette fill in a [`Command`]; its effect is shown, the operator confirms it,
 //! and it runs as it would from the command line.
 //!
-//! Laws:
+//! Invariants:
 //! - if a command would be refused, the operator sees why instead of a question;
 //! - a question that reads the cluster takes no yes before it shows what it has read, and the yes runs the bound command;
 //! - a command that takes the quorum away is never one key press: its name has to be typed.
@@ -43,7 +43,7 @@ const OUTPUT_BYTES_MAX: usize = 8 << 20;
 const MESSAGE_BYTES_MAX: usize = 200;
 
 /// After this time the operator has turned to something else, and a form would take their keys.
-const FORM_RETURNS_WITHIN_MS: u64 = 2_000;
+const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
 /// The cluster as the console sees it now.
 pub(crate) fn cluster(model: &Model) -> Cluster {
@@ -110,17 +110,17 @@ pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> R
     if !all.iter().any(Command::asks) {
         return Ok(start(model, all, form.as_ref()));
     }
-    Ok(open_question(model, all, form))
+    Ok(open_confirmation(model, all, form))
 }
 
 /// The operator has not typed this command, so even a harmless one is shown first.
 pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Vec<Effect>, String> {
     let command = model.verbs.parse(&Vec::from_iter(words.iter().map(String::as_str)))?;
     let command = prepare(model, &cluster(model), command).map_err(|failure| failure.message().to_owned())?;
-    Ok(open_question(model, vec![command], None))
+    Ok(open_confirmation(model, vec![command], None))
 }
 
-fn open_question(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
+fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
     let reads_first = all.iter().any(Command::needs_binding);
     let binding = reads_first.then(|| model.next_act());
     let effects = Vec::from_iter(binding.map(|act| Effect::Bind { act, commands: all.clone() }));
@@ -237,7 +237,7 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
     // On the stage, the line below the logs tells why a job was not accepted, and nothing may cover it.
     let is_told =
         model.view == View::Cluster && model.is_stage() && model.lesson.is_none() && model.live.followed.has(act.0);
-    let is_prompt = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURNS_WITHIN_MS;
+    let is_prompt = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURN_TIMEOUT_MS;
     let is_shown =
         model.list() == Some(&lists::commands::LIST) && model.row().is_some_and(|row| row.id == act.0.to_string());
     let mut text = outcome.clone().unwrap_or_default();

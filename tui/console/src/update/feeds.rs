@@ -1,6 +1,6 @@
 //! Asks the cluster for what the screen shows, and takes its answers.
 //!
-//! Laws:
+//! Invariants:
 //! - a part of a list has one open question at most, so a slow cluster is not asked more and more;
 //! - the cursor stays on its row. If newer rows would push that off the page, the page stays.
 

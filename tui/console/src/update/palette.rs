@@ -3,7 +3,7 @@
 //! Both are the same list; `?` has only what has a key or a name, those of the present view first, and a legend. A text with a space in
 //! it is a command line, such as `kill n3`.
 //!
-//! Law: Enter runs only what was named, in full or by its beginning, or selected with the arrows. A row that merely contains
+//! Invariant: Enter runs only what was named, in full or by its beginning, or selected with the arrows. A row that merely contains
 //! the typed letters is shown and not run: it may be one that changes the cluster.
 
 use crossterm::event::{KeyCode, KeyEvent};

@@ -1,4 +1,4 @@
-//! The events, the newest at the bottom, and below them the laws that are checked all the time.
+//! The events, the newest at the bottom, and below them the invariants that are checked all the time.
 
 use raftdeck_shared::wire::Role;
 
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The least height at which the checks are shown while no law is broken.
+/// The least height at which the checks are shown while no invariant is broken.
 const CHECKS_FROM: usize = 11;
 
 /// The least width at which the checks say how much they have compared.

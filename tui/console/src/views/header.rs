@@ -4,7 +4,7 @@
 use raftdeck_control::{
     cluster::{
         diagnosis::Finding,
-        quorum::{Share, is_frozen},
+        quorum::{VoteCount, is_frozen},
     },
     text::{span_ms, values},
 };
@@ -123,7 +123,7 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     }
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let best = leader.and_then(|node| node.id).or_else(|| overview.network.best_of(&overview.network.voters.all()));
-    let Share { have, of } = best.map(|node| overview.network.share_of(node)).unwrap_or_default();
+    let VoteCount { have, of } = best.map(|node| overview.network.share_of(node)).unwrap_or_default();
     let (mut leads, more) = match leader {
         Some(node) => {
             let reaches = if brief { String::new() } else { format!(" reaches {have} of {of}") };

@@ -4,7 +4,7 @@ use super::canvas::{Canvas, Line, Span, labelled};
 use crate::{
     model::{
         Model,
-        lesson::{Progress, Text},
+        lesson::{LessonState, Text},
     },
     style::theme::Tone,
 };
@@ -39,7 +39,7 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
     part.join_to_frame_above();
 }
 
-fn lines(model: &Model, lesson: &Progress, room: usize) -> Vec<Line<'static>> {
+fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let text =
         |label: &str, tone, text: &str| labelled(skin.span(Tone::You, label.to_owned()), &skin.span(tone, text), room);

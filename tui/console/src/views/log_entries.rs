@@ -290,8 +290,8 @@ fn following<'a>(
     let end = world.last_index().0.saturating_add(AHEAD);
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let newest_log = || world.nodes.iter().max_by_key(|node| node.last_status().map(Status::log_end));
-    let Some(most) = leader.or_else(newest_log) else { return newest(end, room) };
-    let members = nodes.filter(|node| !world.gone(node)).chain([most]);
+    let Some(longest) = leader.or_else(newest_log) else { return newest(end, room) };
+    let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
     let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
     let mut starts = BTreeSet::new();
     for (node, status) in members() {
@@ -300,11 +300,11 @@ fn following<'a>(
     let parts = |index: &&u64| {
         let index = Index(**index);
         let differs = |node: &Node, term| node.log.term_at(index).is_some_and(|own| own != term);
-        let term = most.log.term_at(index);
+        let term = longest.log.term_at(index);
         term.is_some_and(|term| members().any(|(node, status)| index.0 > status.last || differs(node, term)))
     };
     let parted = starts.iter().find(parts).copied().unwrap_or(end);
-    let first = parted.min(most.log.newest_term().map_or(end, |index| index.0)).saturating_sub(BEFORE).max(1);
+    let first = parted.min(longest.log.newest_term().map_or(end, |index| index.0)).saturating_sub(BEFORE).max(1);
     // A job in doubt is not folded away.
     starts.extend(world.entries.with_jobs().find(|job| is_in_doubt(world, overview, *job)).map(|job| job.index.0));
     folded(&starts, first.min(end), end, room)

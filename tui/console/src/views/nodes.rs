@@ -3,7 +3,7 @@
 use raftdeck_control::{
     cluster::{
         diagnosis::Kind,
-        quorum::{Nodes, Share},
+        quorum::{Nodes, VoteCount},
     },
     text::span_ms,
 };
@@ -80,7 +80,7 @@ const COLUMNS: [Column; 17] = [
         row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
     }),
     number("lag", 3, 4, |row| row.lag()),
-    number("contact", 5, 7, |row| row.heard()),
+    number("contact", 5, 7, |row| row.last_contact()),
     text("election", 4, BAR, |row| row.election_bar()),
     number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
     number("queue", 4, 5, |row| row.waiting()),
@@ -144,7 +144,7 @@ pub(super) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
     let reached = overview.network.strongest();
     let set = |label, nodes: &Nodes| {
         let names: Vec<String> = nodes.iter().map(|node| model.shown().name(*node)).collect();
-        let share = Share { have: nodes.intersection(&reached).count(), of: nodes.len() };
+        let share = VoteCount { have: nodes.intersection(&reached).count(), of: nodes.len() };
         let missing = match share.needed().saturating_sub(share.have) {
             0 => String::new(),
             missing => format!(", {missing} MISSING"),
@@ -306,7 +306,7 @@ impl Row<'_> {
     }
 
     /// Returns how long ago the node heard the leader; if it is silent itself, how long ago it was heard.
-    fn heard(&self) -> Cell {
+    fn last_contact(&self) -> Cell {
         self.reported(|status| match status.role() {
             _ if self.is_gone() => none(),
             _ if !self.node.live() => (span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),

@@ -87,10 +87,10 @@ fn terms(model: &Model, slices: Slices<'_>) -> Vec<Span<'static>> {
 }
 
 fn bars(model: &Model, values: impl Iterator<Item = u64> + Clone) -> Vec<Span<'static>> {
-    let most = values.clone().max().unwrap_or(0).max(1);
+    let maximum = values.clone().max().unwrap_or(0).max(1);
     let bar = |value: u64| match value {
         0 => Span::raw(" "),
-        _ => Span::raw(model.skin.glyphs.rises[value.saturating_mul(8).div_ceil(most).clamp(1, 8) as usize - 1]),
+        _ => Span::raw(model.skin.glyphs.rises[value.saturating_mul(8).div_ceil(maximum).clamp(1, 8) as usize - 1]),
     };
     values.map(bar).collect()
 }

@@ -13,7 +13,7 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 
 use super::{
-    quorum::{Network, Nodes, Voters, hears, is_frozen, is_refilling, stalled},
+    quorum::{Network, Nodes, Voters, hears, is_frozen, is_resyncing, stalled},
     terms::{self, Report},
 };
 
@@ -158,8 +158,8 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     let follows = |node: NodeId, own: &GroupStatus| own.in_touch && newest.voters.contains(&node.0);
     // Empty replicas elect a leader only if all of them take part.
     let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
-    let refilling = all().filter(|(_, own)| awaits_founder || is_refilling(own.damaged, own.last, newest.commit));
-    network.refilling = refilling.map(|(status, _)| NodeId(status.node)).collect_set();
+    let resyncing = all().filter(|(_, own)| awaits_founder || is_resyncing(own.damaged, own.last, newest.commit));
+    network.resyncing = resyncing.map(|(status, _)| NodeId(status.node)).collect_set();
     network.stalled = all().flat_map(|(status, own)| stalled(status, &own.stalled_nodes)).collect_set();
     // All groups of a node share one log, so an idle group would find it hanging too.
     let hanging =
@@ -167,7 +167,7 @@ fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<
     network.stalled.extend(hanging.map(|status| NodeId(status.node)));
     let stalled_ms = commits::stalled_ms(&Vec::from_iter(running.iter().map(|(_, own)| *own)));
     let working =
-        running.iter().filter(|(node, _)| !network.refilling.contains(node) && !network.stalled.contains(node));
+        running.iter().filter(|(node, _)| !network.resyncing.contains(node) && !network.stalled.contains(node));
     let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
     let missing = &voters - &working.map(|(node, _)| *node).collect_set();
 

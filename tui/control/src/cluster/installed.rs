@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_shared::{certificate::Files, client::Credentials, cluster::ClusterFile};
 
-use crate::launch::{certificates::OWN_CLIENT, folder};
+use crate::launch::{certificates::OWN_CLIENT, directory};
 
 /// The systemd unit and the image have the cluster file here.
 const CLUSTER_FILE: &str = "/etc/raftdeck/cluster.toml";
@@ -27,7 +27,7 @@ pub(super) fn cluster_file() -> Result<Option<PathBuf>, String> {
 /// Returns the credentials of the admin, or else those of the only node in the folder. A node has the role of a worker, which is
 /// enough for `status`.
 pub(super) fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
-    let of_admin = folder::credentials(file, path);
+    let of_admin = directory::credentials(file, path);
     let (Some(tls), Credentials::Unusable(why)) = (&file.tls, &of_admin) else { return of_admin };
     let certificates = tls.folder(path);
     let how = "name a client certificate with --cert, or set RAFTDECK_TOKEN";

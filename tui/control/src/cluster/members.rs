@@ -10,7 +10,7 @@ use raftdeck_shared::{
 
 use super::{
     poll::{self, Seen},
-    target::CALL_WITHIN,
+    target::CALL_TIMEOUT,
     view::View,
 };
 use crate::{failure::Failure, node_names::find_node};
@@ -30,11 +30,11 @@ pub fn name(member: &wire::Member) -> String {
 }
 
 /// Asks the leader for the members. While there is no leader, a name that no node knows is refused at once.
-pub async fn ask(view: &View, client: &Client, wanted: &str, within: Duration) -> Result<MembersReply, Failure> {
+pub async fn ask(view: &View, client: &Client, wanted: &str, timeout: Duration) -> Result<MembersReply, Failure> {
     if view.leader_id().is_none() {
         view.row(wanted)?;
     }
-    Ok(client.members(within.min(CALL_WITHIN)).await?)
+    Ok(client.members(timeout.min(CALL_TIMEOUT)).await?)
 }
 
 pub fn find<'a>(members: &'a MembersReply, wanted: &str) -> Result<&'a wire::Member, String> {
@@ -48,12 +48,12 @@ pub fn find<'a>(members: &'a MembersReply, wanted: &str) -> Result<&'a wire::Mem
 /// refused: a refusal would mean that nothing was done.
 pub async fn begin(
     client: &Client,
-    within: Duration,
+    timeout: Duration,
     is_begun: impl Fn(&MembersReply) -> bool,
     ask: impl AsyncFn(Duration) -> Result<wire::ChangeReply, ClientError>,
 ) -> Result<(), ClientError> {
-    let deadline = Instant::now() + within;
-    let left = || deadline.saturating_duration_since(Instant::now()).min(CALL_WITHIN);
+    let deadline = Instant::now() + timeout;
+    let left = || deadline.saturating_duration_since(Instant::now()).min(CALL_TIMEOUT);
     let mut unknown = None;
     loop {
         match ask(left()).await {
@@ -72,13 +72,13 @@ pub async fn begin(
 /// Reads the members until `look` has seen what it waits for.
 pub async fn until<T>(
     client: &Client,
-    within: Duration,
+    timeout: Duration,
     mut look: impl FnMut(&MembersReply) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (deadline, mut last) = (Instant::now() + within, None);
-    poll::until(within, async || {
+    let (deadline, mut last) = (Instant::now() + timeout, None);
+    poll::until(timeout, async || {
         let left = deadline.saturating_duration_since(Instant::now());
-        let seen = match client.members(left.min(CALL_WITHIN)).await {
+        let seen = match client.members(left.min(CALL_TIMEOUT)).await {
             Ok(members) => look(&members)?,
             Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
             // During an election the members cannot be read; what was seen before says more than that.

@@ -18,6 +18,6 @@ pub mod view;
 
 pub use self::{
     select::InGroup,
-    target::{CALL_WITHIN, ClusterArgs, Member, Target, address},
+    target::{CALL_TIMEOUT, ClusterArgs, Member, Target, address},
     view::{Row, View},
 };

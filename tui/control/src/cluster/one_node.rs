@@ -18,33 +18,33 @@ use crate::text::ms;
 pub use raftdeck_shared::client::describe as why;
 
 /// Timeout of a probe. It is short, because the command continues without the nodes that miss it.
-pub const STATUS_WITHIN: Duration = Duration::from_secs(1);
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout of a read that the command cannot do without. A node that is only busy must not miss it.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-const FAULT_WITHIN: Duration = Duration::from_secs(2);
+const FAULT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time limit for compacting a log: a little more than the node itself takes before it gives up.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(6);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The admin service of the node at `api` (`HOST:PORT`). Connects when first used.
 pub fn admin(credentials: &Credentials, api: &str) -> Result<AdminClient<Channel>, Status> {
     credentials.channel(api).map(client::admin).map_err(|error| Status::unauthenticated(error.to_string()))
 }
 
-pub async fn status(credentials: &Credentials, api: &str, within: Duration) -> Result<wire::NodeStatus, Status> {
-    group_status(credentials, api, None, within).await
+pub async fn status(credentials: &Credentials, api: &str, timeout: Duration) -> Result<wire::NodeStatus, Status> {
+    group_status(credentials, api, None, timeout).await
 }
 
 pub async fn group_status(
     credentials: &Credentials,
     api: &str,
     group: Option<GroupId>,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<wire::NodeStatus, Status> {
     let request = for_group(Request::new(wire::StatusRequest::default()), group);
-    answer(credentials, api, within, request, |mut admin, request| async move { admin.status(request).await }).await
+    answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await }).await
 }
 
 pub async fn record_backup(credentials: &Credentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
@@ -72,7 +72,7 @@ pub async fn inject(
     answer(
         credentials,
         api,
-        FAULT_WITHIN,
+        FAULT_TIMEOUT,
         request,
         |mut admin, request| async move { admin.inject_fault(request).await },
     )
@@ -85,7 +85,7 @@ pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result
     answer(
         credentials,
         api,
-        FAULT_WITHIN,
+        FAULT_TIMEOUT,
         request,
         |mut admin, request| async move { admin.heal_faults(request).await },
     )
@@ -123,7 +123,7 @@ pub async fn snapshot(
     answer(
         credentials,
         api,
-        SNAPSHOT_WITHIN,
+        SNAPSHOT_TIMEOUT,
         request,
         |mut admin, request| async move { admin.snapshot(request).await },
     )
@@ -152,15 +152,15 @@ pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<
     request
 }
 
-/// Connects and makes one call. `within` counts for each of the two, and grows with the distance of the node.
+/// Connects and makes one call. `timeout` counts for each of the two, and grows with the distance of the node.
 async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
     credentials: &Credentials,
     api: &str,
-    within: Duration,
+    timeout: Duration,
     mut request: Request<M>,
     call: impl FnOnce(AdminClient<Channel>, Request<M>) -> F,
 ) -> Result<T, Status> {
-    let dial = Dial::within(within);
+    let dial = Dial::within(timeout);
     let (channel, round_trip) = credentials.connect(api, dial).await?;
     let limit = dial.limit(round_trip.unwrap_or_default());
     request.set_timeout(limit);

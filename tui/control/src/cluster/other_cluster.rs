@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use raftdeck_shared::{client::Credentials, cluster::ClusterFile, plain::plain};
 use tokio::time::timeout;
 
-use super::one_node::{self, STATUS_WITHIN};
+use super::one_node::{self, STATUS_TIMEOUT};
 
 /// Once a node of the right cluster has answered, one that hangs delays a command only so long.
 const FURTHER_ANSWER_TIMEOUT: Duration = Duration::from_millis(100);
@@ -19,11 +19,11 @@ pub(crate) async fn find(file: &ClusterFile) -> Option<String> {
     let mut answers = FuturesUnordered::new();
     for node in &file.nodes {
         answers.push(async move {
-            (node, one_node::status(&Credentials::None, &node.api.to_string(), STATUS_WITHIN).await)
+            (node, one_node::status(&Credentials::None, &node.api.to_string(), STATUS_TIMEOUT).await)
         });
     }
-    let mut patience = STATUS_WITHIN;
-    while let Ok(Some((node, answer))) = timeout(patience, answers.next()).await {
+    let mut time_limit = STATUS_TIMEOUT;
+    while let Ok(Some((node, answer))) = timeout(time_limit, answers.next()).await {
         let Ok(status) = answer else { continue };
         if status.cluster_id != file.cluster_id {
             return Some(plain(&format!(
@@ -31,7 +31,7 @@ pub(crate) async fn find(file: &ClusterFile) -> Option<String> {
                 node.name, node.api, status.name, status.cluster_id, file.cluster_id
             )));
         }
-        patience = FURTHER_ANSWER_TIMEOUT;
+        time_limit = FURTHER_ANSWER_TIMEOUT;
     }
     None
 }

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use raftdeck_shared::{ids::NodeId, wire::place_request::Change};
 
 use super::{
-    CALL_WITHIN, Target, View,
+    CALL_TIMEOUT, Target, View,
     poll::{self, Seen},
 };
-use crate::{failure::Failure, progress::Progress, text::format_duration};
+use crate::{failure::Failure, progress::ProgressLine, text::format_duration};
 
 /// Shortest pause between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
@@ -31,18 +31,18 @@ pub fn node(view: &View, wanted: &str) -> Result<(NodeId, String), String> {
 
 /// Changes the table, and returns the index of the change.
 pub async fn change(target: &Target, change: Change) -> Result<u64, Failure> {
-    Ok(target.client_of_caller()?.place(change, CALL_WITHIN).await?.index)
+    Ok(target.client_of_caller()?.place(change, CALL_TIMEOUT).await?.index)
 }
 
 /// Looks at the cluster as of `index` or later, until `look` has seen what it waits for. The command line prints the progress.
 pub async fn until<T>(
     target: &Target,
     index: u64,
-    within: Duration,
+    timeout: Duration,
     mut look: impl FnMut(&View) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), Progress::new(&target.caller));
-    poll::until(within, async || {
+    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), ProgressLine::new(&target.caller));
+    poll::until(timeout, async || {
         let view = View::gather(target).await;
         let is_current = view.statuses().any(|status| status.applied >= index);
         let why = match is_current.then(|| look(&view)).transpose()? {
@@ -58,7 +58,7 @@ pub async fn until<T>(
         }
         Ok(Seen::NotYet(format!(
             "after {}, {why}; the cluster continues without this command",
-            format_duration(within)
+            format_duration(timeout)
         )))
     })
     .await

@@ -15,10 +15,10 @@ pub enum Seen<T> {
 
 /// Looks until it is done. Any error of `look` ends the wait.
 pub async fn until<T, E: From<String>>(
-    within: Duration,
+    timeout: Duration,
     mut look: impl AsyncFnMut() -> Result<Seen<T>, E>,
 ) -> Result<T, E> {
-    let deadline = Instant::now() + within;
+    let deadline = Instant::now() + timeout;
     let mut pause = PAUSE_MIN;
     loop {
         let why = match look().await? {

@@ -6,7 +6,7 @@
 //!
 //! While members change, a leader needs two majorities: one of the old voters and one of the new ones.
 //!
-//! Laws, for every network:
+//! Invariants, for every network:
 //! - removing a node or a link never creates a quorum;
 //! - at most one of several disjoint sides has a quorum.
 
@@ -23,7 +23,7 @@ use raftdeck_types::ordered::{Collect as _, Order as _};
 const HANGING_WRITE_MS: u32 = 10_000;
 
 /// A leader states no election timeout, so this stands for it.
-const HEARD_MS: u64 = 1_000;
+const CONTACT_TIMEOUT_MS: u64 = 1_000;
 
 pub type Nodes = BTreeSet<NodeId>;
 
@@ -38,12 +38,12 @@ pub struct Voters {
 
 /// How many of a set of voters agree or are reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Share {
+pub struct VoteCount {
     pub have: usize,
     pub of: usize,
 }
 
-impl Share {
+impl VoteCount {
     pub fn needed(self) -> usize {
         self.of / 2 + 1
     }
@@ -78,8 +78,8 @@ impl Voters {
     }
 
     /// How many voters are of a kind. During a change: of the old or of the new ones, whichever is further from a majority.
-    pub fn share(&self, is: impl Fn(NodeId) -> bool) -> Share {
-        let share = |set: &Nodes| Share { have: set.iter().filter(|node| is(**node)).count(), of: set.len() };
+    pub fn share(&self, is: impl Fn(NodeId) -> bool) -> VoteCount {
+        let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| is(**node)).count(), of: set.len() };
         let current = share(&self.current);
         match share(&self.outgoing) {
             outgoing if outgoing.of > 0 && outgoing.margin() < current.margin() => outgoing,
@@ -127,12 +127,12 @@ pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
 /// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
 pub fn hears(status: &NodeStatus, node: u64) -> bool {
     let peer = status.peers.iter().find(|peer| peer.node == node && peer.link() == LinkState::Up);
-    peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(HEARD_MS))
+    peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(CONTACT_TIMEOUT_MS))
 }
 
 /// Whether a replica whose log ends at `last` does not count, in a group that has committed up to `commit`. A new data directory
 /// stays empty until the group has taken its vote away and admitted it as a learner.
-pub fn is_refilling(is_damaged: bool, last: u64, commit: u64) -> bool {
+pub fn is_resyncing(is_damaged: bool, last: u64, commit: u64) -> bool {
     is_damaged || (last == 0 && commit > 0)
 }
 
@@ -151,8 +151,8 @@ pub fn stalled(status: &NodeStatus, reported: &[u64]) -> Nodes {
 pub struct Network {
     pub voters: Voters,
     pub up: Nodes,
-    /// Nodes that run, but whose replica has no vote until a leader has refilled it.
-    pub refilling: Nodes,
+    /// Nodes that run, but whose replica has no vote until a leader has resynced it.
+    pub resyncing: Nodes,
     /// Nodes that are connected, but store no entries. A leader among them can still commit with the others.
     pub stalled: Nodes,
     /// Broken links, the smaller id first.
@@ -182,10 +182,10 @@ impl Network {
         let commit = statuses.clone().map(|status| status.commit).max().unwrap_or_default();
         // Unlike a founder, a node that has lost its disk names no voters.
         let is_emptied = |status: &NodeStatus| status.last == 0 && status.voters.is_empty();
-        let refilling =
-            statuses.clone().filter(|status| is_emptied(status) || is_refilling(status.damaged, status.last, commit));
+        let resyncing =
+            statuses.clone().filter(|status| is_emptied(status) || is_resyncing(status.damaged, status.last, commit));
         Network {
-            refilling: refilling.map(|status| NodeId(status.node)).collect_set(),
+            resyncing: resyncing.map(|status| NodeId(status.node)).collect_set(),
             stalled: statuses.clone().flat_map(|status| stalled(status, &status.stalled_nodes)).collect_set(),
             ..Network::of(voters, statuses)
         }
@@ -198,13 +198,13 @@ impl Network {
     /// Whether two nodes run, can vote and have a link, and the second stores entries. Such a node reaches itself.
     fn reaches(&self, from: NodeId, to: NodeId) -> bool {
         let is_linked = from == to || !self.cuts.contains(&(from.min(to), from.max(to)));
-        [from, to].iter().all(|node| self.up.contains(node) && !self.refilling.contains(node))
+        [from, to].iter().all(|node| self.up.contains(node) && !self.resyncing.contains(node))
             && !self.stalled.contains(&to)
             && is_linked
     }
 
     /// How many voters a node reaches.
-    pub fn share_of(&self, node: NodeId) -> Share {
+    pub fn share_of(&self, node: NodeId) -> VoteCount {
         self.voters.share(|voter| self.reaches(node, voter))
     }
 
@@ -349,7 +349,7 @@ mod tests {
         let two_dead = |network: &Network| network.without(NodeId(3)).without(NodeId(4));
         assert!(changing.has_quorum() && two_dead(&five).has_quorum());
         assert!(!two_dead(&changing).has_quorum());
-        assert_eq!(two_dead(&changing).share_of(NodeId(1)), Share { have: 2, of: 4 });
+        assert_eq!(two_dead(&changing).share_of(NodeId(1)), VoteCount { have: 2, of: 4 });
         assert_eq!(changing.voters.needed(), "3 of 4 votes of the new members and 3 of 5 of the old ones");
         // The old voters need a majority, too: of n1, n2 and n3, only n1 is left.
         let voters = Voters { current: nodes([1, 4, 5]), outgoing: nodes([1, 2, 3]) };
@@ -379,7 +379,7 @@ mod tests {
             (nodes([2, 3]), true),
             "n3 is up, as the others have a link to it"
         );
-        assert_eq!(network.share_of(NodeId(2)), Share { have: 2, of: 3 });
+        assert_eq!(network.share_of(NodeId(2)), VoteCount { have: 2, of: 3 });
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{
     poll::{self, Seen},
 };
 use crate::launch::{
-    folder::{Folder, Started},
+    directory::{ClusterDirectory, Started},
     tab::Terminal,
 };
 
@@ -34,12 +34,13 @@ pub enum Answer {
 }
 
 /// Asks for the status at the address of a node.
-pub async fn identify(folder: &Folder, node: &NodeEntry) -> Answer {
-    let Ok(status) = one_node::status(&folder.credentials, &node.api.to_string(), one_node::STATUS_WITHIN).await else {
+pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Answer {
+    let Ok(status) = one_node::status(&directory.credentials, &node.api.to_string(), one_node::STATUS_TIMEOUT).await
+    else {
         return Answer::Silent;
     };
-    if status.cluster_id == folder.file.cluster_id && status.node == node.id.0 {
-        return match folder.other_home(node, status.pid) {
+    if status.cluster_id == directory.file.cluster_id && status.node == node.id.0 {
+        return match directory.other_home(node, status.pid) {
             Some(home) if node.api.is_local() => Answer::Other(format!(
                 "{} runs from another directory: {} (pid {})",
                 node.name,
@@ -54,37 +55,45 @@ pub async fn identify(folder: &Folder, node: &NodeEntry) -> Answer {
 }
 
 /// Records the process of a node that runs, even if it was started by hand.
-pub async fn adopt(folder: &Folder, node: &NodeEntry) {
-    if folder.process(node).is_none()
-        && let Answer::Node(pid) = identify(folder, node).await
+pub async fn adopt(directory: &ClusterDirectory, node: &NodeEntry) {
+    if directory.process(node).is_none()
+        && let Answer::Node(pid) = identify(directory, node).await
     {
-        folder.adopt(node, pid);
+        directory.adopt(node, pid);
     }
 }
 
 /// Starts nodes that do not run, in the order of the file.
 fn start_processes<'a>(
-    folder: &Folder,
+    directory: &ClusterDirectory,
     nodes: &[&'a NodeEntry],
     terminal: Option<&Terminal>,
 ) -> Result<Vec<(&'a NodeEntry, Started)>, String> {
-    nodes.iter().map(|node| Ok((*node, folder.start(node, terminal)?))).collect()
+    nodes.iter().map(|node| Ok((*node, directory.start(node, terminal)?))).collect()
 }
 
 /// Starts nodes that do not run, and waits until they answer. There may be no leader yet.
-pub async fn start(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&Terminal>) -> Result<(), String> {
-    let started = start_processes(folder, nodes, terminal)?;
-    join_all(started.iter().map(|(node, started)| one(folder, node, started))).await.into_iter().collect()
+pub async fn start(
+    directory: &ClusterDirectory,
+    nodes: &[&NodeEntry],
+    terminal: Option<&Terminal>,
+) -> Result<(), String> {
+    let started = start_processes(directory, nodes, terminal)?;
+    join_all(started.iter().map(|(node, started)| one(directory, node, started))).await.into_iter().collect()
 }
 
 /// Starts nodes that do not run. Waits until all nodes of the folder answer and each group has a leader.
-pub async fn start_all(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&Terminal>) -> Result<View, String> {
-    let started = start_processes(folder, nodes, terminal)?;
-    let target = Target::of_folder(folder);
-    until(folder, &started, async || {
+pub async fn start_all(
+    directory: &ClusterDirectory,
+    nodes: &[&NodeEntry],
+    terminal: Option<&Terminal>,
+) -> Result<View, String> {
+    let started = start_processes(directory, nodes, terminal)?;
+    let target = Target::of_directory(directory);
+    until(directory, &started, async || {
         let view = View::gather(&target).await;
         // Members that run elsewhere are shown, and not waited for.
-        let is_own = |row: &&Row| folder.file.nodes.iter().any(|node| Some(node.id.0) == row.id());
+        let is_own = |row: &&Row| directory.file.nodes.iter().any(|node| Some(node.id.0) == row.id());
         let silent = view.rows.iter().filter(is_own).filter(|row| row.status.is_none());
         let silent: Vec<String> = silent.map(Row::name).collect();
         match view.leader() {
@@ -101,8 +110,8 @@ pub async fn start_all(folder: &Folder, nodes: &[&NodeEntry], terminal: Option<&
 }
 
 /// Waits until a started node answers.
-pub async fn one(folder: &Folder, node: &NodeEntry, started: &Started) -> Result<(), String> {
-    until(folder, &[(node, started.clone())], async || match identify(folder, node).await {
+pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Started) -> Result<(), String> {
+    until(directory, &[(node, started.clone())], async || match identify(directory, node).await {
         Answer::Node(pid) if pid == started.process.pid => Seen::Done(()),
         _ => Seen::NotYet(format!("{} did not answer", node.name)),
     })
@@ -110,10 +119,10 @@ pub async fn one(folder: &Folder, node: &NodeEntry, started: &Started) -> Result
 }
 
 /// Waits until a node has applied what the leader had committed when this was called, and each of its groups works again.
-pub async fn caught_up(folder: &Folder, name: &str) -> Result<(), String> {
-    let target = Target::of_folder(folder);
+pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
+    let target = Target::of_directory(directory);
     let (mut committed, mut of_groups) = (None, BTreeMap::new());
-    until(folder, &[], async || {
+    until(directory, &[], async || {
         let view = View::gather(&target).await;
         committed = committed.or_else(|| view.leader().map(|leader| leader.commit));
         let has_caught_up = view.row(name).ok().and_then(|row| row.status.as_ref()).is_some_and(|status| {
@@ -134,10 +143,10 @@ pub async fn caught_up(folder: &Folder, name: &str) -> Result<(), String> {
     .await
 }
 
-fn timeout(folder: &Folder) -> Duration {
+fn timeout(directory: &ClusterDirectory) -> Duration {
     // At classroom speed, one election takes seconds.
-    let election = READY_TIMEOUT.max(5 * Duration::from_millis(folder.file.timing.election_max_ms));
-    let directories = folder.file.nodes.iter().filter_map(|node| folder.home(node).read_dir().ok());
+    let election = READY_TIMEOUT.max(5 * Duration::from_millis(directory.file.timing.election_max_ms));
+    let directories = directory.file.nodes.iter().filter_map(|node| directory.home(node).read_dir().ok());
     let databases = directories.flatten().flatten().filter(|file| file.file_name().to_string_lossy().contains(".db"));
     let bytes: u64 = databases.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
     election + Duration::from_secs(bytes / READ_BYTES_PER_SECOND_MIN)
@@ -145,23 +154,23 @@ fn timeout(folder: &Folder) -> Duration {
 
 /// Looks until it is done, or one of the started nodes has ended.
 async fn until<T>(
-    folder: &Folder,
+    directory: &ClusterDirectory,
     started: &[(&NodeEntry, Started)],
     mut look: impl AsyncFnMut() -> Seen<T>,
 ) -> Result<T, String> {
-    let within = timeout(folder);
-    poll::until(within, async || {
+    let time_limit = timeout(directory);
+    poll::until(time_limit, async || {
         let why = match look().await {
             Seen::NotYet(why) => why,
             done => return Ok(done),
         };
         if let Some((node, ended)) = started.iter().find(|(_, started)| !started.process.is_alive()) {
-            return Err(match identify(folder, node).await {
+            return Err(match identify(directory, node).await {
                 Answer::Other(words) => words,
-                Answer::Silent | Answer::Node(_) => folder.end_reason(node, ended),
+                Answer::Silent | Answer::Node(_) => directory.end_reason(node, ended),
             });
         }
-        Ok(Seen::NotYet(format!("{why} within {} s", within.as_secs())))
+        Ok(Seen::NotYet(format!("{why} within {} s", time_limit.as_secs())))
     })
     .await
 }
@@ -171,16 +180,16 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::launch::{folder::new_file, ports};
+    use crate::launch::{directory::new_file, ports};
 
     #[test]
     fn nodes_with_much_data_get_more_time() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::create(dir.path(), &new_file(ports::free(1).unwrap())).unwrap();
-        assert_eq!(timeout(&folder).as_secs(), 15);
-        let home = folder.home(&folder.file.nodes[0]);
+        let directory = ClusterDirectory::create(dir.path(), &new_file(ports::free(1).unwrap())).unwrap();
+        assert_eq!(timeout(&directory).as_secs(), 15);
+        let home = directory.home(&directory.file.nodes[0]);
         fs::create_dir_all(&home).unwrap();
         fs::File::create(home.join("g2.state.db")).unwrap().set_len(100_000_000).unwrap();
-        assert_eq!(timeout(&folder).as_secs(), 35);
+        assert_eq!(timeout(&directory).as_secs(), 35);
     }
 }

@@ -22,11 +22,11 @@ use super::installed;
 use crate::{
     caller::Caller,
     failure::{Failure, print_to_stderr},
-    launch::folder::{CLUSTER_FILE, Folder},
+    launch::directory::{CLUSTER_FILE, ClusterDirectory},
 };
 
 /// How long a call to the cluster may take, elections included.
-pub const CALL_WITHIN: Duration = Duration::from_secs(10);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The folder of a cluster on this machine, unless another one is named.
 pub const DEFAULT_DIR: &str = ".raftdeck";
@@ -38,7 +38,7 @@ pub struct Target {
     /// The file that names them, unless they were given by address.
     pub file: Option<ClusterFile>,
     /// The folder that runs them, if it is on this machine: there they can be restarted.
-    pub folder: Option<Folder>,
+    pub directory: Option<ClusterDirectory>,
     /// The options that name this cluster in any shell: `--dir /home/me/.raftdeck`.
     pub flags: Vec<String>,
     /// The one option that says where this cluster is, also if the environment named it.
@@ -114,7 +114,7 @@ pub struct ClusterArgs {
 enum Found {
     File(PathBuf),
     Addresses(Vec<String>),
-    Folder(PathBuf),
+    Directory(PathBuf),
 }
 
 impl ClusterArgs {
@@ -134,13 +134,13 @@ impl ClusterArgs {
         } else if !self.connect.is_empty() {
             Found::Addresses(self.connect.clone())
         } else if let Some(dir) = &self.dir {
-            Found::Folder(dir.clone())
+            Found::Directory(dir.clone())
         } else if let Some(file) = env("RAFTDECK_CLUSTER") {
             Found::File(file.into())
         } else if let Some(addresses) = env("RAFTDECK_CONNECT") {
             Found::Addresses(addresses.split(',').map(str::to_owned).collect())
         } else {
-            Found::Folder(DEFAULT_DIR.into())
+            Found::Directory(DEFAULT_DIR.into())
         }
     }
 
@@ -149,16 +149,16 @@ impl ClusterArgs {
         match self.find(&variable) {
             Found::File(file) => Ok(file),
             Found::Addresses(_) => Err(not_local(command)),
-            Found::Folder(dir) => Ok(dir.join(CLUSTER_FILE)),
+            Found::Directory(dir) => Ok(dir.join(CLUSTER_FILE)),
         }
     }
 
     /// The folder for a command that starts or stops processes. The environment does not count.
     pub fn local_dir(&self, command: &str) -> Result<PathBuf, Failure> {
         match self.find(&|_| None) {
-            Found::File(file) => Ok(folder_of(&file).ok_or_else(|| not_local(command))?.dir),
+            Found::File(file) => Ok(directory_of(&file).ok_or_else(|| not_local(command))?.dir),
             Found::Addresses(_) => Err(not_local(command)),
-            Found::Folder(dir) => Ok(dir),
+            Found::Directory(dir) => Ok(dir),
         }
     }
 }
@@ -171,8 +171,8 @@ impl Target {
     /// The cluster that the command line or the environment names, or else the one that is installed on this machine.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         if cluster_args.dir.is_none()
-            && let Found::Folder(dir) = cluster_args.find(&variable)
-            && !Folder::exists(&dir)
+            && let Found::Directory(dir) = cluster_args.find(&variable)
+            && !ClusterDirectory::exists(&dir)
             && let Some(file) = installed::cluster_file()?
         {
             return Target::of_installed(file, cluster_args);
@@ -256,11 +256,13 @@ impl Target {
                 let file = ClusterFile::load(&path)?;
                 let credentials = installed::credentials(&file, &path);
                 let location = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
-                Ok(Target { folder: folder_of(&path), flags, location, credentials, ..Target::of_file(file) })
+                Ok(Target { directory: directory_of(&path), flags, location, credentials, ..Target::of_file(file) })
             }
             Found::Addresses(addresses) => Target::of_addresses(&addresses),
-            Found::Folder(dir) if Folder::exists(&dir) => Ok(Target::of_folder(&Folder::open(&dir)?)),
-            Found::Folder(dir) => {
+            Found::Directory(dir) if ClusterDirectory::exists(&dir) => {
+                Ok(Target::of_directory(&ClusterDirectory::open(&dir)?))
+            }
+            Found::Directory(dir) => {
                 let file = dir.join(CLUSTER_FILE);
                 let how = "start one with `raftdeck up`, or name one with --cluster or --connect";
                 Err(format!("no cluster: {} does not exist; {how}", file.display()).into())
@@ -268,18 +270,24 @@ impl Target {
         }
     }
 
-    pub fn of_folder(folder: &Folder) -> Target {
-        let flags = ["--dir".to_owned(), whole(&folder.dir)].into();
-        let credentials = folder.credentials.clone();
-        let location = ClusterArgs { dir: Some(folder.dir.clone()), ..ClusterArgs::default() };
-        Target { folder: Some(folder.clone()), flags, location, credentials, ..Target::of_file(folder.file.clone()) }
+    pub fn of_directory(directory: &ClusterDirectory) -> Target {
+        let flags = ["--dir".to_owned(), whole(&directory.dir)].into();
+        let credentials = directory.credentials.clone();
+        let location = ClusterArgs { dir: Some(directory.dir.clone()), ..ClusterArgs::default() };
+        Target {
+            directory: Some(directory.clone()),
+            flags,
+            location,
+            credentials,
+            ..Target::of_file(directory.file.clone())
+        }
     }
 
     /// Reads the folder of a local cluster again, because nodes may have joined.
     pub fn reloaded(&self) -> Result<Target, Failure> {
-        let Some(folder) = &self.folder else { return Ok(self.clone()) };
-        let Target { members, file, folder, .. } = Target::of_folder(&Folder::open(&folder.dir)?);
-        Ok(Target { members, file, folder, ..self.clone() })
+        let Some(directory) = &self.directory else { return Ok(self.clone()) };
+        let Target { members, file, directory, .. } = Target::of_directory(&ClusterDirectory::open(&directory.dir)?);
+        Ok(Target { members, file, directory, ..self.clone() })
     }
 
     fn of_file(file: ClusterFile) -> Target {
@@ -295,7 +303,7 @@ impl Target {
             members,
             file: Some(file),
             location: ClusterArgs::default(),
-            folder: None,
+            directory: None,
             flags,
             caller,
             credentials,
@@ -323,7 +331,7 @@ impl Target {
             members,
             file: None,
             location: ClusterArgs { connect: addresses.to_vec(), ..ClusterArgs::default() },
-            folder: None,
+            directory: None,
             flags,
             caller,
             credentials,
@@ -356,8 +364,8 @@ impl Target {
     }
 
     /// The folder of the nodes, for a command that works on their processes.
-    pub fn local(&self, command: &str) -> Result<&Folder, Failure> {
-        self.folder.as_ref().ok_or_else(|| not_local(command))
+    pub fn local(&self, command: &str) -> Result<&ClusterDirectory, Failure> {
+        self.directory.as_ref().ok_or_else(|| not_local(command))
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = String> + '_ {
@@ -380,10 +388,10 @@ fn not_local(command: &str) -> Failure {
 }
 
 /// The folder that a cluster file belongs to, if the nodes run there: their data is beside the file.
-fn folder_of(file: &Path) -> Option<Folder> {
+fn directory_of(file: &Path) -> Option<ClusterDirectory> {
     let dir = file.parent().filter(|_| file.file_name().is_some_and(|name| name == CLUSTER_FILE))?;
-    let folder = Folder::open(if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).ok()?;
-    folder.file.nodes.iter().any(|node| folder.dir.join(&node.name).is_dir()).then_some(folder)
+    let directory = ClusterDirectory::open(if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).ok()?;
+    directory.file.nodes.iter().any(|node| directory.dir.join(&node.name).is_dir()).then_some(directory)
 }
 
 /// The path from the root, for a shell in another folder.
@@ -403,11 +411,11 @@ mod tests {
         };
         let only_connect = |name: &str| (name == "RAFTDECK_CONNECT").then(|| "h:1,h:2".to_owned());
         let mut cluster_args = ClusterArgs::default();
-        assert_eq!(cluster_args.find(&|_| None), Found::Folder(".raftdeck".into()));
+        assert_eq!(cluster_args.find(&|_| None), Found::Directory(".raftdeck".into()));
         assert_eq!(cluster_args.find(&only_connect), Found::Addresses(vec!["h:1".into(), "h:2".into()]));
         assert_eq!(cluster_args.find(&env), Found::File("env.toml".into()));
         cluster_args.dir = Some("d".into());
-        assert_eq!(cluster_args.find(&env), Found::Folder("d".into()));
+        assert_eq!(cluster_args.find(&env), Found::Directory("d".into()));
         cluster_args.connect = vec!["h:3".into()];
         assert_eq!(cluster_args.find(&env), Found::Addresses(vec!["h:3".into()]));
         cluster_args.cluster = Some("c.toml".into());
@@ -416,8 +424,8 @@ mod tests {
 
     #[test]
     fn the_installed_cluster_is_changed_only_if_it_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(CLUSTER_FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(CLUSTER_FILE);
         std::fs::write(&path, "cluster_id = 'prod'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'")
             .unwrap();
         let bare = ClusterArgs { ignores_environment: true, ..ClusterArgs::default() };

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use raftdeck_shared::cluster::ClusterFile;
 
 use super::{View, ready};
-use crate::launch::folder::Folder;
+use crate::launch::directory::ClusterDirectory;
 
 /// A cluster whose nodes are stopped, and whose folder is removed, when this value is dropped.
 #[derive(Debug)]
 pub struct Temporary {
-    pub folder: Folder,
+    pub directory: ClusterDirectory,
     dir: tempfile::TempDir,
 }
 
@@ -20,28 +20,28 @@ impl Temporary {
         let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
         let dir = tempfile::Builder::new().prefix(&format!("raftdeck-{verb}-")).tempdir_in(&parent);
         let dir = dir.map_err(|e| format!("{verb}: cannot make a folder in {}: {}", parent.display(), cause(&e)))?;
-        Ok(Temporary { folder: Folder::create(dir.path(), file)?, dir })
+        Ok(Temporary { directory: ClusterDirectory::create(dir.path(), file)?, dir })
     }
 
     /// Starts all nodes and waits until a leader is elected.
     pub async fn start(&self) -> Result<View, String> {
-        let nodes: Vec<_> = self.folder.file.nodes.iter().collect();
-        ready::start_all(&self.folder, &nodes, None).await
+        let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
+        ready::start_all(&self.directory, &nodes, None).await
     }
 
     /// Stops the nodes, and leaves their logs and data in the returned folder.
     pub fn keep(mut self) -> PathBuf {
         self.dir.disable_cleanup(true);
-        self.folder.dir.clone()
+        self.directory.dir.clone()
     }
 }
 
 impl Drop for Temporary {
     fn drop(&mut self) {
         // The cluster file on disk also has the nodes that were added since.
-        let folder = Folder::open(&self.folder.dir).unwrap_or_else(|_| self.folder.clone());
-        let all: Vec<_> = folder.file.nodes.iter().collect();
-        let _ = folder.stop_now(&all);
+        let directory = ClusterDirectory::open(&self.directory.dir).unwrap_or_else(|_| self.directory.clone());
+        let all: Vec<_> = directory.file.nodes.iter().collect();
+        let _ = directory.stop_now(&all);
     }
 }
 

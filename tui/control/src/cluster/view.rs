@@ -1,7 +1,7 @@
 //! The cluster as its nodes describe it, and its leader.
 //!
 //! All nodes are asked at once. Their answers are views of the cluster at slightly different times, and some may be wrong: a
-//! leader that is cut off from the others takes itself for the leader for a while. So [`View::leader_id`] keeps a law: the leader
+//! leader that is cut off from the others takes itself for the leader for a while. So [`View::leader_id`] keeps an invariant: the leader
 //! is that of the **highest term**, and only if a **majority agrees**.
 
 use std::time::Duration;
@@ -58,14 +58,14 @@ impl View {
     /// Asks all nodes at the same time, then the members that they name and the target does not.
     pub async fn gather(target: &Target) -> View {
         let timing = target.file.as_ref().map(|file| file.timing).unwrap_or_default();
-        View::gather_within(target, timing.stretch(one_node::STATUS_WITHIN)).await
+        View::gather_with_timeout(target, timing.stretch(one_node::STATUS_TIMEOUT)).await
     }
 
     /// As [`View::gather`], with so much time for a node to answer.
-    pub async fn gather_within(target: &Target, within: Duration) -> View {
-        let mut view = ask_all(target, &target.members, within).await;
-        view.ask_moved(target, within).await;
-        let later = ask_all(target, &view.later_members(), within).await;
+    pub async fn gather_with_timeout(target: &Target, timeout: Duration) -> View {
+        let mut view = ask_all(target, &target.members, timeout).await;
+        view.ask_moved(target, timeout).await;
+        let later = ask_all(target, &view.later_members(), timeout).await;
         view.rows.extend(later.rows);
         view.unreached.extend(later.unreached);
         view
@@ -78,7 +78,7 @@ impl View {
     }
 
     /// Asks silent members again if they have moved since the cluster file was written.
-    async fn ask_moved(&mut self, target: &Target, within: Duration) {
+    async fn ask_moved(&mut self, target: &Target, timeout: Duration) {
         let mut members = Vec::from_iter(self.rows.iter().map(|row| row.member.clone()));
         let known = Vec::from_iter(self.newest().into_iter().flat_map(|status| &status.known));
         for (member, row) in members.iter_mut().zip(&self.rows) {
@@ -92,7 +92,7 @@ impl View {
         }
         // The others are asked again too, because their links to a node with a closed port were taken for down.
         if members != target.members {
-            *self = ask_all(target, &members, within).await;
+            *self = ask_all(target, &members, timeout).await;
         }
     }
 
@@ -173,12 +173,12 @@ impl View {
         let (term, leader) = (newest.term, newest.leader);
         let agrees = |status: &&NodeStatus| status.term == term && status.leader == leader;
         let mut agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect_set();
-        let is_heard = self.statuses().filter(agrees).all(|status| hears(status, leader));
-        agree.extend(is_heard.then_some(NodeId(leader)));
+        let is_in_contact = self.statuses().filter(agrees).all(|status| hears(status, leader));
+        agree.extend(is_in_contact.then_some(NodeId(leader)));
         let is_majority = self.voters().majority(|voter| agree.contains(&voter)) || agree.len() > self.rows.len() / 2;
         let leads = |status: &NodeStatus| status.term == term && status.role == i32::from(Role::Leader);
         let asked = self.rows.iter().find(|row| row.id() == Some(leader));
-        let itself = asked.is_none_or(|row| row.status.as_ref().map_or(is_heard, leads));
+        let itself = asked.is_none_or(|row| row.status.as_ref().map_or(is_in_contact, leads));
         (itself && is_majority).then_some(leader)
     }
 
@@ -234,23 +234,23 @@ pub fn log_end(status: &NodeStatus) -> (u64, u64) {
 }
 
 /// Asks nodes at the same time. A closed port means that the process has ended, unless its peers go on hearing it.
-async fn ask_all(target: &Target, members: &[Member], within: Duration) -> View {
-    let is_heard = |view: &View, node: u64| view.statuses().any(|status| hears(status, node));
-    let (mut view, mut closed) = ask_once(target, members, within).await;
-    if closed.iter().any(|node| is_heard(&view, *node)) {
+async fn ask_all(target: &Target, members: &[Member], timeout: Duration) -> View {
+    let is_in_contact = |view: &View, node: u64| view.statuses().any(|status| hears(status, node));
+    let (mut view, mut closed) = ask_once(target, members, timeout).await;
+    if closed.iter().any(|node| is_in_contact(&view, *node)) {
         tokio::time::sleep(NOTICE_DELAY).await;
-        (view, closed) = ask_once(target, members, within).await;
-        closed.retain(|node| !is_heard(&view, *node));
+        (view, closed) = ask_once(target, members, timeout).await;
+        closed.retain(|node| !is_in_contact(&view, *node));
     }
     view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| close_links(status, &closed));
     view
 }
 
 /// Also returns the nodes whose port is closed.
-async fn ask_once(target: &Target, members: &[Member], within: Duration) -> (View, Vec<u64>) {
+async fn ask_once(target: &Target, members: &[Member], timeout: Duration) -> (View, Vec<u64>) {
     let Target { credentials, group, .. } = target;
     let answers =
-        join_all(members.iter().map(|member| one_node::group_status(credentials, &member.api, *group, within))).await;
+        join_all(members.iter().map(|member| one_node::group_status(credentials, &member.api, *group, timeout))).await;
     let (mut rows, mut unreached, mut ended) = (Vec::new(), Vec::new(), Vec::new());
     for (member, answer) in members.iter().zip(answers) {
         if let Err(status) = &answer {

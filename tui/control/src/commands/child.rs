@@ -23,7 +23,7 @@ impl Drop for Terminate {
 /// # Errors
 /// The process could not be started, or its exit status is not 0.
 pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
-    let mut command = Command::new(own_program().map_err(|error| format!("cannot find this program: {error}"))?);
+    let mut command = Command::new(own_binary().map_err(|error| format!("cannot find this program: {error}"))?);
     command.args(&target.flags).args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command.env(crate::terminal_input::TAKEN_VARIABLE, "1");
     if target.ignores_environment {
@@ -43,7 +43,7 @@ pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
 }
 
 /// After an upgrade, Linux marks the path of the running program. The new one is at the same place.
-fn own_program() -> std::io::Result<PathBuf> {
+fn own_binary() -> std::io::Result<PathBuf> {
     let path = std::env::current_exe()?;
     Ok(path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from).unwrap_or(path))
 }

@@ -76,7 +76,7 @@ impl Cluster {
     /// Also describes a local cluster whose nodes are all down, because they can be started.
     pub async fn for_preview(target: &Target) -> Result<Cluster, Failure> {
         let view = View::gather(target).await;
-        let view = if target.folder.is_some() { view } else { view.reached()? };
+        let view = if target.directory.is_some() { view } else { view.reached()? };
         let mut cluster = Cluster::of(target, &view);
         if let Ok(read) = queues::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await {
             cluster.queues = read.found.iter().map(Queue::sum).collect();
@@ -99,7 +99,7 @@ impl Cluster {
             faults: view.statuses().flat_map(|status| Cluster::faults_of(status.node, &status.faults)).collect(),
             leader: view.leader_id().map(NodeId),
             election_timeout_ms: view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default(),
-            is_local: target.folder.is_some(),
+            is_local: target.directory.is_some(),
             queues: view.queues().to_vec(),
         }
     }
@@ -152,10 +152,10 @@ impl Cluster {
         let mut line = format!("{connected} connected: {} of {} voters, {verdict}", share.have, share.of);
         let down = network.down();
         let others: Nodes = &(&network.voters.all() - &best) - &down;
-        let refilling = &others & &network.refilling;
-        let stalled = &(&others - &refilling) & &network.stalled;
-        let apart = &(&others - &refilling) - &stalled;
-        for (nodes, what) in [(apart, "cut off"), (refilling, "resyncing"), (stalled, "not storing"), (down, "down")] {
+        let resyncing = &others & &network.resyncing;
+        let stalled = &(&others - &resyncing) & &network.stalled;
+        let apart = &(&others - &resyncing) - &stalled;
+        for (nodes, what) in [(apart, "cut off"), (resyncing, "resyncing"), (stalled, "not storing"), (down, "down")] {
             if !nodes.is_empty() {
                 line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
             }

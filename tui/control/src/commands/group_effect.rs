@@ -10,7 +10,7 @@ const NAMED_MAX: usize = 12;
 pub(super) fn network(group: &Group, of: &Network) -> Network {
     let mut network = of.clone();
     (network.voters, network.up) = (group.network.voters.clone(), &of.up & &group.network.up);
-    network.refilling.clone_from(&group.network.refilling);
+    network.resyncing.clone_from(&group.network.resyncing);
     network.stalled.clone_from(&group.network.stalled);
     network
 }

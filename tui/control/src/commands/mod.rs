@@ -135,7 +135,7 @@ pub static VERBS: &[Verb] = &[
 mod tests {
     use super::*;
 
-    /// Law: a printed command line parses to the same command.
+    /// Invariant: a printed command line parses to the same command.
     #[test]
     fn a_printed_command_parses_to_itself() {
         for line in [

@@ -32,7 +32,7 @@ pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure>
     } else if command.is_guarded() {
         warn_and_run(command, context).await
     } else if is_typed && command.verb.shown == Shown::Message && command.asks() {
-        let preview = preview_within(INFORMATIVE_TIMEOUT, &command, context).await;
+        let preview = preview_with_timeout(INFORMATIVE_TIMEOUT, &command, context).await;
         command.execute(context).await?;
         if let Ok(preview) = preview {
             add_to_reply(preview, context);
@@ -69,7 +69,7 @@ async fn ask_and_run(command: Command, context: &Context) -> Result<(), Failure>
 }
 
 async fn warn_and_run(command: Command, context: &Context) -> Result<(), Failure> {
-    let preview = preview_within(GUARDED_TIMEOUT, &command, context).await;
+    let preview = preview_with_timeout(GUARDED_TIMEOUT, &command, context).await;
     let changes = preview.as_ref().map_or(&[][..], |preview| &preview.changes);
     // The warnings follow the change, so that a failure stays one line.
     command.execute_with(changes, context).await?;
@@ -86,7 +86,7 @@ async fn warn_and_run(command: Command, context: &Context) -> Result<(), Failure
     Ok(())
 }
 
-async fn preview_within(limit: Duration, command: &Command, context: &Context) -> Result<Preview, Failure> {
+async fn preview_with_timeout(limit: Duration, command: &Command, context: &Context) -> Result<Preview, Failure> {
     let planned = timeout(limit, command.plan(&context.silent())).await;
     let (_, preview) = planned.map_err(|_| format!("no answer within {} s", limit.as_secs()))??;
     Ok(preview)

@@ -8,11 +8,11 @@ use raftdeck_shared::{
     wire::{Observation, OperatorRequest, observation::What},
 };
 
-use super::Folder;
+use super::ClusterDirectory;
 use crate::{caller::Caller, text::now_ms};
 
 /// Records a command that is done. A failure is only a warning.
-pub fn record(folder: &Folder, node: &NodeEntry, command: &str, caller: &Caller) {
+pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, caller: &Caller) {
     let at_ms = now_ms();
     let asked = OperatorRequest {
         from: format!("uid {} on its machine", rustix::process::getuid().as_raw()),
@@ -24,7 +24,7 @@ pub fn record(folder: &Folder, node: &NodeEntry, command: &str, caller: &Caller)
     let entry =
         Observation { at_ms, node: node.id.0, what: Some(What::Operator(Box::new(asked))), ..Default::default() };
     let line = serde_json::to_string(&entry).expect("an observation is JSON") + "\n";
-    let path = folder.home(node).join(audit::FILE);
+    let path = directory.home(node).join(audit::FILE);
     let written = File::options().read(true).append(true).open(&path).and_then(|file| audit::append(&file, &line));
     // A node without the file has never run.
     if let Err(error) = written

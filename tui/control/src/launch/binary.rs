@@ -18,7 +18,7 @@ pub fn find() -> Result<PathBuf, String> {
         env::current_exe().and_then(|exe| exe.canonicalize()).ok().and_then(|exe| exe.parent().map(Path::to_owned));
     let named = env::var_os(VARIABLE).filter(|named| !named.is_empty()).map(|named| (VARIABLE, named));
     search(
-        named.or_else(|| legacy::node_program(&|name| env::var_os(name))),
+        named.or_else(|| legacy::node_binary(&|name| env::var_os(name))),
         own.as_deref(),
         env::var_os("PATH").as_deref(),
     )
@@ -53,12 +53,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_program_is_searched_in_the_variable_then_nearby_then_in_path() {
+    fn the_binary_is_searched_in_the_variable_then_nearby_then_in_path() {
         let dir = tempfile::tempdir().unwrap();
-        let place = |folder: &str, mode: u32| {
-            let folder = dir.path().join(folder);
-            fs::create_dir_all(&folder).unwrap();
-            let file = folder.join(NAME);
+        let place = |directory: &str, mode: u32| {
+            let directory = dir.path().join(directory);
+            fs::create_dir_all(&directory).unwrap();
+            let file = directory.join(NAME);
             fs::write(&file, "").unwrap();
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
             file

@@ -1,6 +1,6 @@
 //! Makes certificates: an authority, and what it signs. `raftdeck_shared::certificate` has the names of the files.
 //!
-//! Law: a private key is created so that only its owner can read it, and a file is replaced as a whole.
+//! Invariant: a private key is created so that only its owner can read it, and a file is replaced as a whole.
 
 use std::{
     collections::BTreeSet,
@@ -31,7 +31,7 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub const AUTHORITY_LASTS: Duration = DAY.saturating_mul(3650);
+pub const CA_LASTS: Duration = DAY.saturating_mul(3650);
 pub const CERTIFICATE_LASTS: Duration = DAY.saturating_mul(365);
 
 /// `up` replaces a certificate that expires within this time.
@@ -47,8 +47,8 @@ const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Signs certificates, and puts them into its folder.
-pub struct Authority {
-    folder: PathBuf,
+pub struct CertificateAuthority {
+    directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
     /// Its own certificate in PEM.
     own: String,
@@ -58,12 +58,12 @@ pub struct Authority {
     expires: SystemTime,
 }
 
-impl Authority {
-    /// Creates a new authority. Those that are trusted already stay so, until [`Authority::forget_others`]. The key of the
+impl CertificateAuthority {
+    /// Creates a new authority. Those that are trusted already stay so, until [`CertificateAuthority::forget_others`]. The key of the
     /// one before is kept under another name.
-    pub fn create(folder: &Path, lasts: Duration) -> Result<Authority, String> {
-        create_folder(folder)?;
-        let (path, key_path) = (folder.join(AUTHORITIES), folder.join(AUTHORITY_KEY));
+    pub fn create(directory: &Path, lasts: Duration) -> Result<CertificateAuthority, String> {
+        create_directory(directory)?;
+        let (path, key_path) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
         if key_path.exists() && !path.exists() {
             return Err(format!("{} exists; put its certificate into {}", key_path.display(), path.display()));
         }
@@ -73,47 +73,53 @@ impl Authority {
         certificate.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let signed = certificate.self_signed(&key).map_err(|error| error.to_string())?;
         if let Ok(old) = fs::read_to_string(&key_path) {
-            let mut names = (1..).map(|number| folder.join(format!("ca.old-{number}.key")));
+            let mut names = (1..).map(|number| directory.join(format!("ca.old-{number}.key")));
             write_private(&names.find(|name| !name.exists()).expect("the numbers do not end"), &old)?;
         }
         let others = if path.exists() { fs::read_to_string(&path).map_err(|e| at(&path, &e))? } else { String::new() };
         write_private(&key_path, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
-        Authority::open(folder)
+        CertificateAuthority::open(directory)
     }
 
-    pub fn open(folder: &Path) -> Result<Authority, String> {
-        let path = folder.join(AUTHORITY_KEY);
+    pub fn open(directory: &Path) -> Result<CertificateAuthority, String> {
+        let path = directory.join(AUTHORITY_KEY);
         if !path.exists() {
             return Err(format!("{} does not exist: it is needed to sign certificates", path.display()));
         }
         let convert = "`openssl pkcs8 -topk8 -nocrypt` converts other forms";
         let key = KeyPair::try_from(&read_key(&path)?);
         let key = key.map_err(|_| at(&path, &format!("expected a key of {KEY_KINDS} in PKCS #8; {convert}")))?;
-        let authorities = folder.join(AUTHORITIES);
+        let authorities = directory.join(AUTHORITIES);
         for certificate in read_certificates(&authorities)? {
             let (_, read) = parse_x509_certificate(&certificate).map_err(|e| at(&authorities, &e))?;
             if *read.public_key().subject_public_key.data == *key.public_key_raw() {
                 let (own, is_intermediate) = (pem("CERTIFICATE", &certificate), read.subject() != read.issuer());
                 let expires = expires(&certificate).map_err(|e| at(&authorities, &e))?;
                 let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|e| at(&authorities, &e))?;
-                return Ok(Authority { folder: folder.to_owned(), issuer, own, is_intermediate, expires });
+                return Ok(CertificateAuthority {
+                    directory: directory.to_owned(),
+                    issuer,
+                    own,
+                    is_intermediate,
+                    expires,
+                });
             }
         }
         Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
     /// Trusts only the authority that signs, or without its key, the first one. Refuses if one of the nodes would be locked out.
-    pub fn forget_others(folder: &Path, nodes: &[NodeEntry]) -> Result<(), String> {
-        let path = folder.join(AUTHORITIES);
-        let kept = match folder.join(AUTHORITY_KEY).exists() {
-            true => Authority::open(folder)?.own,
+    pub fn forget_others(directory: &Path, nodes: &[NodeEntry]) -> Result<(), String> {
+        let path = directory.join(AUTHORITIES);
+        let kept = match directory.join(AUTHORITY_KEY).exists() {
+            true => CertificateAuthority::open(directory)?.own,
             false => pem("CERTIFICATE", &read_certificates(&path)?[0]),
         };
-        let draft = tempfile::NamedTempFile::new_in(folder).map_err(|e| at(folder, &e))?;
-        fs::write(&draft, &kept).map_err(|e| at(folder, &e))?;
+        let draft = tempfile::NamedTempFile::new_in(directory).map_err(|e| at(directory, &e))?;
+        fs::write(&draft, &kept).map_err(|e| at(directory, &e))?;
         let (before, after) = (read_authorities(&path)?, read_authorities(draft.path())?);
-        for file in nodes.iter().map(|node| Files::of_node(folder, &node.name).certificate) {
+        for file in nodes.iter().map(|node| Files::of_node(directory, &node.name).certificate) {
             let Ok(chain) = read_certificates(&file) else { continue };
             if verify(&chain, &before, &path).is_ok() && verify(&chain, &after, &path).is_err() {
                 return Err(at(&file, &"it is of an old authority; run `raftdeck cert renew` first"));
@@ -124,7 +130,7 @@ impl Authority {
 
     /// Makes the certificate of a node, which also names its hosts. Without further `hosts`, it keeps those of the one before.
     pub fn sign_node(&self, cluster: &str, node: &NodeEntry, hosts: &[String], lasts: Duration) -> Result<(), String> {
-        let files = Files::of_node(&self.folder, &node.name);
+        let files = Files::of_node(&self.directory, &node.name);
         let mut all = hosts_of_node(node);
         all.extend(if hosts.is_empty() { hosts_in(&files.certificate) } else { hosts.iter().cloned().collect_set() });
         all.extend(LOCAL_HOSTS.map(str::to_owned));
@@ -135,7 +141,7 @@ impl Authority {
     /// Makes the certificate of a client.
     pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Client { name: name.to_owned(), role } };
-        self.sign(&Files::of_client(&self.folder, name), name, &identity, &[], lasts)
+        self.sign(&Files::of_client(&self.directory, name), name, &identity, &[], lasts)
     }
 
     fn sign(
@@ -181,18 +187,18 @@ impl Authority {
 
 /// Makes what a cluster of this machine still needs: an authority, and a certificate for each node and for the commands.
 /// Certificates that are of no use any more, or will soon be, are replaced.
-pub fn complete(folder: &Path, file: &ClusterFile) -> Result<(), String> {
-    if !folder.join(AUTHORITIES).exists() {
-        Authority::create(folder, AUTHORITY_LASTS)?;
+pub fn complete(directory: &Path, file: &ClusterFile) -> Result<(), String> {
+    if !directory.join(AUTHORITIES).exists() {
+        CertificateAuthority::create(directory, CA_LASTS)?;
     }
     let cluster = &file.cluster_id;
     // The authority for a certificate that is needed; `None` if there is a good one.
-    let authority = |files: &Files, owner: Owner, hosts: BTreeSet<String>| {
+    let ca = |files: &Files, owner: Owner, hosts: BTreeSet<String>| {
         let wanted = Identity { cluster: cluster.clone(), owner };
-        let has_authority = folder.join(AUTHORITY_KEY).exists();
+        let has_ca = directory.join(AUTHORITY_KEY).exists();
         match Certificate::load(files) {
             // If the authority that made it is elsewhere, it will make the next one, too.
-            Ok(it) if it.identity == wanted && !has_authority => return Ok(None),
+            Ok(it) if it.identity == wanted && !has_ca => return Ok(None),
             Ok(it)
                 if it.identity == wanted
                     && it.expires > SystemTime::now() + RENEWED_BEFORE
@@ -200,21 +206,19 @@ pub fn complete(folder: &Path, file: &ClusterFile) -> Result<(), String> {
             {
                 return Ok(None);
             }
-            Err(why) if !has_authority && files.certificate.exists() => return Err(why),
+            Err(why) if !has_ca && files.certificate.exists() => return Err(why),
             _ => {}
         }
-        Authority::open(folder).map(Some).map_err(|why| format!("no certificate for {wanted}: {why}"))
+        CertificateAuthority::open(directory).map(Some).map_err(|why| format!("no certificate for {wanted}: {why}"))
     };
     for node in &file.nodes {
-        if let Some(authority) =
-            authority(&Files::of_node(folder, &node.name), Owner::Node(node.id), hosts_of_node(node))?
-        {
-            authority.sign_node(cluster, node, &[], CERTIFICATE_LASTS)?;
+        if let Some(ca) = ca(&Files::of_node(directory, &node.name), Owner::Node(node.id), hosts_of_node(node))? {
+            ca.sign_node(cluster, node, &[], CERTIFICATE_LASTS)?;
         }
     }
     let owner = Owner::Client { name: OWN_CLIENT.to_owned(), role: Role::Admin };
-    match authority(&Files::of_client(folder, OWN_CLIENT), owner, BTreeSet::new())? {
-        Some(authority) => authority.sign_client(cluster, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS),
+    match ca(&Files::of_client(directory, OWN_CLIENT), owner, BTreeSet::new())? {
+        Some(ca) => ca.sign_client(cluster, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS),
         None => Ok(()),
     }
 }
@@ -281,12 +285,12 @@ fn at(path: &Path, error: &dyn std::fmt::Display) -> String {
 }
 
 /// Creates a folder for private keys. Git ignores one that is new.
-pub(super) fn create_folder(folder: &Path) -> Result<(), String> {
-    if folder.exists() {
+pub(super) fn create_directory(directory: &Path) -> Result<(), String> {
+    if directory.exists() {
         return Ok(());
     }
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|e| at(folder, &e))?;
-    write_public(&folder.join(".gitignore"), "*\n")
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|e| at(directory, &e))?;
+    write_public(&directory.join(".gitignore"), "*\n")
 }
 
 fn write_private(path: &Path, text: &str) -> Result<(), String> {
@@ -298,8 +302,8 @@ fn write_public(path: &Path, text: &str) -> Result<(), String> {
 }
 
 pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
-    let folder = path.parent().unwrap_or(Path::new("."));
-    let written = tempfile::NamedTempFile::new_in(folder).and_then(|mut draft| {
+    let directory = path.parent().unwrap_or(Path::new("."));
+    let written = tempfile::NamedTempFile::new_in(directory).and_then(|mut draft| {
         draft.write_all(text.as_bytes())?;
         draft.as_file().set_permissions(Permissions::from_mode(mode))?;
         draft.as_file().sync_all()?;

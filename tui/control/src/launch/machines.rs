@@ -1,6 +1,6 @@
 //! The folders that are copied to the machines of a cluster: `machines/NODE` beside the cluster file.
 //!
-//! Law: such a folder has no private key but that of its node, and those of clients that the operator has put there.
+//! Invariant: such a folder has no private key but that of its node, and those of clients that the operator has put there.
 
 use std::{
     fs,
@@ -10,11 +10,11 @@ use std::{
 use raftdeck_shared::{certificate::Files, cluster::ClusterFile};
 
 use super::{
-    certificates::{create_folder, write},
-    folder::CLUSTER_FILE,
+    certificates::{create_directory, write},
+    directory::CLUSTER_FILE,
 };
 
-pub fn folder(cluster_file: &Path) -> PathBuf {
+pub fn directory(cluster_file: &Path) -> PathBuf {
     cluster_file.with_file_name("machines")
 }
 
@@ -27,12 +27,12 @@ pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
             tls.certificates.display()
         ));
     }
-    create_folder(&folder(path))?;
+    create_directory(&directory(path))?;
     for node in &file.nodes {
-        let copy = folder(path).join(&node.name).join(CLUSTER_FILE);
+        let copy = directory(path).join(&node.name).join(CLUSTER_FILE);
         let (from, to) =
             (Files::of_node(&tls.folder(path), &node.name), Files::of_node(&tls.folder(&copy), &node.name));
-        create_folder(&tls.folder(&copy))?;
+        create_directory(&tls.folder(&copy))?;
         let files = [
             (path, &copy, 0o644),
             (&from.authorities, &to.authorities, 0o644),

@@ -6,7 +6,7 @@ pub mod audit;
 pub mod binary;
 pub mod bit_flip;
 pub mod certificates;
-pub mod folder;
+pub mod directory;
 pub mod log;
 pub mod machines;
 pub mod ports;
@@ -15,7 +15,7 @@ pub mod tab;
 pub mod terminals;
 
 pub use self::{
-    folder::{CLUSTER_FILE, Folder, Started, Stopped, new_cluster_id, new_file},
+    directory::{CLUSTER_FILE, ClusterDirectory, Started, Stopped, new_cluster_id, new_file},
     log::Log,
     tab::{Shape, Terminal},
 };

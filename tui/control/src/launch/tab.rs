@@ -3,7 +3,7 @@
 //! A shell in the tab writes its pid to a file and then becomes the node. Another shell around it shows the exit status, and
 //! waits for enter where the terminal would close the tab.
 //!
-//! Law: a node is never ended by closing its tab. Tabs are closed when their nodes have ended.
+//! Invariant: a node is never ended by closing its tab. Tabs are closed when their nodes have ended.
 
 use std::{
     fmt, fs,
@@ -18,7 +18,7 @@ use super::terminals::{Address, Commands, KINDS, Kind};
 use crate::terminal_input;
 
 /// The shell in a new tab writes its pid within this time.
-const STARTED_WITHIN: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
@@ -261,7 +261,7 @@ impl Tab {
 impl Run {
     /// Waits for the pid of the command that was started in a tab.
     pub fn wait_for_pid(&self) -> Result<u32, String> {
-        let deadline = Instant::now() + STARTED_WITHIN;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             if let Ok(pid) = fs::read_to_string(&self.pid_file).unwrap_or_default().trim().parse() {
                 return Ok(pid);

@@ -47,10 +47,10 @@ impl Listed {
     }
 }
 
-pub fn listed(folder: &Path) -> Result<Vec<Listed>, String> {
+pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
     let mut all = Vec::new();
-    for path in paths(folder)? {
-        let is_authority = path.ends_with(AUTHORITIES);
+    for path in paths(directory)? {
+        let is_ca = path.ends_with(AUTHORITIES);
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         let Ok(chain) = read_certificates(&path) else {
             all.push(Listed {
@@ -61,8 +61,8 @@ pub fn listed(folder: &Path) -> Result<Vec<Listed>, String> {
             });
             continue;
         };
-        for certificate in chain.iter().take(if is_authority { usize::MAX } else { 1 }) {
-            let (owner, expires) = match is_authority {
+        for certificate in chain.iter().take(if is_ca { usize::MAX } else { 1 }) {
+            let (owner, expires) = match is_ca {
                 true => ("authority".to_owned(), expires(certificate)),
                 false => {
                     (Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()), chain_expires(&chain))
@@ -78,8 +78,8 @@ pub fn listed(folder: &Path) -> Result<Vec<Listed>, String> {
 }
 
 /// The files of certificates in a folder, by name.
-pub fn paths(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+pub fn paths(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();
     paths.sort();

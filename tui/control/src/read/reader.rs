@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    cluster::{CALL_WITHIN, Target, View, groups::Group, one_node::for_group},
+    cluster::{CALL_TIMEOUT, Target, View, groups::Group, one_node::for_group},
     failure::Failure,
     out::Out,
 };
@@ -136,7 +136,7 @@ impl Reader {
 
     /// Returns the reader for a command that an operator waits for.
     pub fn of(target: &Target) -> Result<Reader, Failure> {
-        Ok(Reader::new(target.clone(), target.client_of_caller()?, CALL_WITHIN))
+        Ok(Reader::new(target.clone(), target.client_of_caller()?, CALL_TIMEOUT))
     }
 
     /// Returns a reader with the same connections.

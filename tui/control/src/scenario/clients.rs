@@ -69,12 +69,12 @@ pub(super) struct Clients {
 }
 
 /// A command of the operator that is in flight at the end has this long to finish.
-const OPERATED_WITHIN: Duration = Duration::from_secs(15);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Drop for Clients {
     fn drop(&mut self) {
         self.running = None;
-        let _ = self.ended.recv_timeout(OPERATED_WITHIN); // It is closed at the end, or the time is over.
+        let _ = self.ended.recv_timeout(OPERATION_TIMEOUT); // It is closed at the end, or the time is over.
     }
 }
 

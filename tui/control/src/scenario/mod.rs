@@ -28,7 +28,7 @@ use self::real::Real;
 use crate::{cluster::Target, verbs::Verbs};
 
 /// An interrupted scenario ends within this time: its last command may wait for a node.
-const END_WITHIN: Duration = Duration::from_secs(20);
+const END_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the lines of a scenario on a real cluster. `report` gets each command before it runs. The error names the line, and what
 /// was found instead. If this call is given up, the scenario ends before the next command.
@@ -81,6 +81,6 @@ impl Interrupt {
 impl Drop for Interrupt {
     fn drop(&mut self) {
         self.interrupted.store(true, Ordering::Relaxed);
-        let _ = self.has_ended.recv_timeout(END_WITHIN); // It is closed at the end, or the time is over.
+        let _ = self.has_ended.recv_timeout(END_TIMEOUT); // It is closed at the end, or the time is over.
     }
 }

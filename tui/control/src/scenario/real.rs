@@ -32,9 +32,9 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    cluster::{CALL_WITHIN, Row, Target, View, groups, one_node, ready},
+    cluster::{CALL_TIMEOUT, Row, Target, View, groups, one_node, ready},
     commands,
-    launch::Folder,
+    launch::ClusterDirectory,
     launch::bit_flip::flip_jobs,
     verbs::Verbs,
 };
@@ -49,13 +49,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(30);
 const DOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// A request that is neither answered nor in a log after this time waits for something, such as a majority.
-const TAKEN_WITHIN: Duration = Duration::from_millis(500);
+const ACCEPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a command waits for the answer that it needs, such as the session of its client.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a line that names the leader waits for one.
-const LEADER_WITHIN: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct Real {
@@ -110,27 +110,27 @@ impl Real {
     }
 
     fn view(&self) -> View {
-        self.runtime.block_on(View::gather_within(&self.target, DOWN_AFTER))
+        self.runtime.block_on(View::gather_with_timeout(&self.target, DOWN_AFTER))
     }
 
     /// The folder as it is now: nodes may have joined.
-    fn folder(&self, what: &str) -> Result<Folder, Stop> {
-        let folder = self.target.local(what).map_err(|failure| unexpected(failure.message()))?;
-        Folder::open(&folder.dir).map_err(Stop::Unexpected)
+    fn directory(&self, what: &str) -> Result<ClusterDirectory, Stop> {
+        let directory = self.target.local(what).map_err(|failure| unexpected(failure.message()))?;
+        ClusterDirectory::open(&directory.dir).map_err(Stop::Unexpected)
     }
 
     /// The folder, if faults are enabled for these nodes. A node cannot refuse what is done to its files, so it is checked here.
-    fn folder_to_damage(&self, what: &str, nodes: &[NodeId]) -> Result<Folder, Stop> {
-        let folder = self.folder(what)?;
+    fn directory_to_damage(&self, what: &str, nodes: &[NodeId]) -> Result<ClusterDirectory, Stop> {
+        let directory = self.directory(what)?;
         let view = self.view();
-        let is_enabled_in_cluster = folder.file.enable_faults || view.statuses().any(|status| status.faults_enabled);
+        let is_enabled_in_cluster = directory.file.enable_faults || view.statuses().any(|status| status.faults_enabled);
         for node in nodes {
             let status = view.statuses().find(|status| status.node == node.0);
             if !status.map_or(is_enabled_in_cluster, |status| status.faults_enabled) {
                 return Err(unexpected(format!("{node}: {}", commands::cluster::FAULTS_OFF)));
             }
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     fn row(&self, node: NodeId) -> Result<Row, Stop> {
@@ -148,7 +148,7 @@ impl Real {
         let mut command = self.verbs.parse(words).map_err(Stop::Unexpected)?;
         let target = self.target_now()?;
         if command.names_leader() {
-            let until = Instant::now() + LEADER_WITHIN;
+            let until = Instant::now() + LEADER_TIMEOUT;
             while self.view().leader().is_none() && Instant::now() < until {
                 self.sleep(LOOK_EVERY)?;
             }
@@ -181,10 +181,10 @@ impl Real {
     }
 
     fn target_now(&self) -> Result<Target, Stop> {
-        match &self.target.folder {
+        match &self.target.directory {
             Some(_) => {
                 let (caller, credentials) = (self.target.caller.clone(), self.target.credentials.clone());
-                Ok(Target { caller, credentials, ..Target::of_folder(&self.folder("scenario")?) })
+                Ok(Target { caller, credentials, ..Target::of_directory(&self.directory("scenario")?) })
             }
             None => Ok(self.target.clone()),
         }
@@ -255,7 +255,7 @@ impl Real {
 
     /// Waits until a node has answered a request or has it in its log, as it has in the simulator at once.
     fn wait_until_taken(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
-        let until = Instant::now() + TAKEN_WITHIN;
+        let until = Instant::now() + ACCEPT_TIMEOUT;
         while !self.clients.is_answered() && self.last(node) <= before && Instant::now() < until {
             self.sleep(LOOK_EVERY)?;
         }
@@ -264,7 +264,7 @@ impl Real {
 
     /// Sends a request that needs the answer to an earlier one.
     fn when_answered(&mut self, mut send: impl FnMut(&mut Clients) -> Result<bool, String>) -> Result<(), Stop> {
-        let until = Instant::now() + ANSWER_WITHIN;
+        let until = Instant::now() + ANSWER_TIMEOUT;
         while !send(&mut self.clients).map_err(Stop::Unexpected)? {
             if Instant::now() >= until {
                 return Err(unexpected("the request before it has no answer"));
@@ -280,17 +280,17 @@ impl Real {
             NodeAction::Crash => self.kill(nodes),
             NodeAction::Start => self.start(nodes),
             NodeAction::Wipe | NodeAction::Lose => {
-                let folder = self.folder_to_damage("wipe", nodes)?;
+                let directory = self.directory_to_damage("wipe", nodes)?;
                 self.kill(nodes)?;
                 nodes.iter().try_for_each(|node| {
-                    let entry = folder.node(&node.to_string()).map_err(Stop::Unexpected)?;
-                    folder.wipe(entry, action == NodeAction::Lose).map_err(Stop::Unexpected)
+                    let entry = directory.node(&node.to_string()).map_err(Stop::Unexpected)?;
+                    directory.wipe(entry, action == NodeAction::Lose).map_err(Stop::Unexpected)
                 })
             }
             NodeAction::Flip => {
-                let folder = self.folder_to_damage("flip", nodes)?;
+                let directory = self.directory_to_damage("flip", nodes)?;
                 nodes.iter().try_for_each(|node| {
-                    let data = folder.home(folder.node(&node.to_string()).map_err(Stop::Unexpected)?);
+                    let data = directory.home(directory.node(&node.to_string()).map_err(Stop::Unexpected)?);
                     flip_jobs(&data, usize::MAX).map(drop).map_err(|error| unexpected(format!("{node}: {error}")))
                 })
             }
@@ -323,12 +323,12 @@ impl Real {
     }
 
     fn start(&self, nodes: &[NodeId]) -> Result<(), Stop> {
-        let folder = self.folder("start")?;
-        let entry = |node: &NodeId| folder.node(&node.to_string()).map_err(Stop::Unexpected);
+        let directory = self.directory("start")?;
+        let entry = |node: &NodeId| directory.node(&node.to_string()).map_err(Stop::Unexpected);
         let nodes = nodes.iter().map(entry).collect::<Result<Vec<_>, Stop>>()?;
-        let down: Vec<_> = nodes.into_iter().filter(|node| folder.process(node).is_none()).collect();
-        let terminal = folder.terminal_of_others();
-        self.runtime.block_on(ready::start(&folder, &down, terminal.as_ref())).map(drop).map_err(Stop::Unexpected)
+        let down: Vec<_> = nodes.into_iter().filter(|node| directory.process(node).is_none()).collect();
+        let terminal = directory.terminal_of_others();
+        self.runtime.block_on(ready::start(&directory, &down, terminal.as_ref())).map(drop).map_err(Stop::Unexpected)
     }
 
     /// Sets the conditions of all links.
@@ -337,8 +337,8 @@ impl Real {
         match condition {
             Condition::Loss(percent) => self.conditions.loss_ppm = u32::from(percent) * 10_000,
             Condition::Duplicate(percent) => self.conditions.duplicate_ppm = u32::from(percent) * 10_000,
-            Condition::Delay(least, most) => {
-                (self.conditions.delay_ms, self.conditions.jitter_ms) = (ms(least), ms(most - least));
+            Condition::Delay(minimum, maximum) => {
+                (self.conditions.delay_ms, self.conditions.jitter_ms) = (ms(minimum), ms(maximum - minimum));
             }
             Condition::Replay(_) => return Err(unexpected("only the simulator can do this")),
         }
@@ -393,7 +393,7 @@ async fn submit_load(client: Arc<Client>, each: Duration) {
         let job = wire::NewJob { handler: "echo".into(), payload: "load".into(), ..wire::NewJob::default() };
         let client = Arc::clone(&client);
         // A submit that waits for a leader does not delay the next one.
-        task::spawn(async move { client.submit(job, CALL_WITHIN).await });
+        task::spawn(async move { client.submit(job, CALL_TIMEOUT).await });
     }
 }
 
@@ -424,7 +424,7 @@ impl World for Real {
             Statement::Load(jobs) => self.load(*jobs)?,
             Statement::MoveLeader(group, node) => {
                 let change = wire::place_request::Change::Leader(wire::LeaderMove { group: group.0, to: node.0 });
-                let placed = self.runtime.block_on(self.client()?.place(change, CALL_WITHIN));
+                let placed = self.runtime.block_on(self.client()?.place(change, CALL_TIMEOUT));
                 placed.map_err(|error| unexpected(error.to_string()))?;
             }
             Statement::Ask(node, request) => {

@@ -23,7 +23,7 @@ use super::{clients, real::Real};
 const JOBS_MAX: u64 = 100;
 
 /// How long a call may take while jobs are restored. Before it, a leader was elected.
-const CALL_WITHIN: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default)]
 pub struct State {
@@ -126,17 +126,17 @@ impl State {
         let client = world.client()?;
         let restore = async {
             for lease in taken {
-                client.release(lease, 0, CALL_WITHIN).await?; // One that has ended is refused in the reply.
+                client.release(lease, 0, CALL_TIMEOUT).await?; // One that has ended is refused in the reply.
             }
             let states = JobState::ALL.iter().filter(|state| !state.is_final()).map(|state| state.number().into());
             let request = wire::ListRequest { states: states.collect(), limit: 1_000, ..wire::ListRequest::default() };
-            let jobs = client.list(request, CALL_WITHIN).await?.jobs;
+            let jobs = client.list(request, CALL_TIMEOUT).await?.jobs;
             let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
             for job in jobs.iter().take(jobs.len().saturating_sub(wanted)) {
-                client.cancel(JobId(job.id), CALL_WITHIN).await?;
+                client.cancel(JobId(job.id), CALL_TIMEOUT).await?;
             }
             for _ in jobs.len()..wanted {
-                client.submit(clients::job(String::new()), CALL_WITHIN).await?;
+                client.submit(clients::job(String::new()), CALL_TIMEOUT).await?;
             }
             Ok::<(), ClientError>(())
         };

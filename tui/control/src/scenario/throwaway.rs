@@ -32,8 +32,8 @@ pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String>
         file.timing = Timing::slow();
     }
     let cluster = Temporary::create(verb, None, &file)?;
-    let nodes: Vec<_> = cluster.folder.file.nodes.iter().collect();
-    ready::start(&cluster.folder, &nodes, None).await?;
+    let nodes: Vec<_> = cluster.directory.file.nodes.iter().collect();
+    ready::start(&cluster.directory, &nodes, None).await?;
     Ok(cluster)
 }
 
@@ -47,6 +47,6 @@ pub async fn test(
     check(scenario).map_err(|error| error.to_string())?;
     let cluster = start(verb, scenario).await?;
     // Nothing but the result is printed.
-    let target = Target { caller: Caller::Silent, ..Target::of_folder(&cluster.folder) };
+    let target = Target { caller: Caller::Silent, ..Target::of_directory(&cluster.directory) };
     play(&target, verbs, scenario.lines.clone(), report).await
 }

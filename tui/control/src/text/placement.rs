@@ -22,8 +22,8 @@ pub fn text(
         format!("{label:<13}{ring:<column$} {rendezvous:<column$} {table}").trim_end().to_owned() + "\n"
     };
     let mut text = row("replicas on", &|s| s.scheme.to_owned());
-    let most = schemes.iter().flat_map(|s| s.load.0.iter().copied()).fold(BAR, usize::max);
-    let bar = |count: usize| format!("{count:>2} {}", "#".repeat((count * BAR).div_ceil(most)));
+    let maximum = schemes.iter().flat_map(|s| s.load.0.iter().copied()).fold(BAR, usize::max);
+    let bar = |count: usize| format!("{count:>2} {}", "#".repeat((count * BAR).div_ceil(maximum)));
     for (node, label) in nodes.enumerate() {
         text += &row(&label, &|s| bar(s.load.0[node]));
     }

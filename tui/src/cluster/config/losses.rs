@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     failure::Failure,
     text::count_jobs,
 };
@@ -111,5 +111,5 @@ async fn excess(client: &Client, query: Query, rule: Rule) -> Result<u64, Failur
 
 async fn count(client: &Client, query: &Query) -> Result<u64, Failure> {
     let request = ListRequest { query: query.to_string(), summary: true, ..ListRequest::default() };
-    Ok(client.search(request, CALL_WITHIN, |_| ControlFlow::Continue(())).await?.summary.unwrap_or_default().jobs)
+    Ok(client.search(request, CALL_TIMEOUT, |_| ControlFlow::Continue(())).await?.summary.unwrap_or_default().jobs)
 }

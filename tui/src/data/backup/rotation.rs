@@ -26,16 +26,16 @@ const SUFFIX_SHAPE: &str = "0000-00-00T000000.000Z.backup";
 const ABANDONED_AFTER: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Creates the folder if needed, and a draft in it.
-pub(super) fn new_draft(folder: &Path) -> anyhow::Result<NamedTempFile> {
-    anyhow::ensure!(!folder.is_file(), "--keep needs a folder, and this is a file");
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    for entry in fs::read_dir(folder)?.flatten() {
+pub(super) fn new_draft(directory: &Path) -> anyhow::Result<NamedTempFile> {
+    anyhow::ensure!(!directory.is_file(), "--keep needs a folder, and this is a file");
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    for entry in fs::read_dir(directory)?.flatten() {
         let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|at| at.elapsed().ok());
         if entry.file_name().to_string_lossy().starts_with(DRAFT_PREFIX) && age > Some(ABANDONED_AFTER) {
             let _ = fs::remove_file(entry.path()); // The backup matters more than the space.
         }
     }
-    Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(folder)?)
+    Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
 }
 
 fn header_of(path: &Path) -> Option<BackupHeader> {
@@ -53,26 +53,26 @@ fn begins_anew(earlier: &BackupHeader, next: &BackupHeader) -> bool {
 
 /// The backups of one cluster in a folder.
 pub(super) struct Series {
-    folder: PathBuf,
+    directory: PathBuf,
     prefix: String,
     keep: usize,
 }
 
 impl Series {
-    pub(super) fn new(folder: &Path, cluster_id: &str, keep: usize) -> Series {
+    pub(super) fn new(directory: &Path, cluster_id: &str, keep: usize) -> Series {
         // The id comes from a node, and must not lead out of the folder.
         let name = cluster_id.replace(|c: char| c == '/' || c.is_control(), "_");
-        Series { folder: folder.to_owned(), prefix: format!("{name}-"), keep }
+        Series { directory: directory.to_owned(), prefix: format!("{name}-"), keep }
     }
 
     pub(super) fn path_at(&self, at_ms: u64) -> PathBuf {
-        self.folder.join(format!("{}{}T{}Z.backup", self.prefix, day(at_ms), clock(at_ms).replace(':', "")))
+        self.directory.join(format!("{}{}T{}Z.backup", self.prefix, day(at_ms), clock(at_ms).replace(':', "")))
     }
 
     /// Deletes the oldest files. The one that was just `written` stays, even if the clock has gone back.
     pub(super) fn prune(&self, written: &Path) -> anyhow::Result<()> {
         let mut others = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
             if self.has_name(&entry.file_name().to_string_lossy()) && entry.path() != written {
                 others.push(entry.path());
@@ -102,10 +102,10 @@ mod tests {
 
     #[test]
     fn only_the_oldest_files_of_the_same_cluster_are_deleted() {
-        let folder = tempfile::tempdir().unwrap();
-        let series = Series::new(folder.path(), "shop", 2);
+        let directory = tempfile::tempdir().unwrap();
+        let series = Series::new(directory.path(), "shop", 2);
         let own = [1, 2, 3, 4].map(|days| series.path_at(days * 86_400_000));
-        let foreign = [Series::new(folder.path(), "shop-2", 2).path_at(0), folder.path().join("shop-1.backup")];
+        let foreign = [Series::new(directory.path(), "shop-2", 2).path_at(0), directory.path().join("shop-1.backup")];
         for path in own.iter().chain(&foreign) {
             fs::write(path, "").unwrap();
         }
@@ -118,12 +118,12 @@ mod tests {
     #[test]
     fn the_last_backup_before_the_cluster_started_empty_stays() {
         let day_ms = 86_400_000;
-        let founded = |at_ms| Origin::new(0, at_ms, NodeId(1)).id;
-        for first_origin in [0, founded(1)] {
-            let folder = tempfile::tempdir().unwrap();
-            let series = Series::new(folder.path(), "shop", 2);
+        let bootstrapped = |at_ms| Origin::new(0, at_ms, NodeId(1)).id;
+        for first_origin in [0, bootstrapped(1)] {
+            let directory = tempfile::tempdir().unwrap();
+            let series = Series::new(directory.path(), "shop", 2);
             let paths = [1, 2, 3, 4, 5, 6].map(|day| {
-                let origin = if day <= 2 { first_origin } else { founded(2 * day_ms + 1) };
+                let origin = if day <= 2 { first_origin } else { bootstrapped(2 * day_ms + 1) };
                 let header =
                     BackupHeader { origin, at_ms: day * day_ms, index: day, jobs: 1, ..BackupHeader::default() };
                 let path = series.path_at(header.at_ms);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_id_names_no_other_folder() {
+    fn a_cluster_id_names_no_other_directory() {
         let path = Series::new(Path::new("backups"), "/../x", 1).path_at(0);
         assert_eq!(path, Path::new("backups/_.._x-1970-01-01T000000.000Z.backup"));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raftdeck_control::{
     caller::Caller,
     cluster::{
-        CALL_WITHIN, Target, View,
+        CALL_TIMEOUT, Target, View,
         groups::{self, Group, State},
         one_node,
         poll::{self, Seen},
@@ -26,10 +26,10 @@ use crate::{
 };
 
 /// A busy node may have the newest log, so it gets more time than for `status`.
-const STATUS_WITHIN: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time for a node to learn of the new generation, and for the group to elect it.
-const STEP_WITHIN: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How one group is to continue.
 struct Plan {
@@ -70,7 +70,7 @@ pub(super) async fn run(target: &Target, args: &Recover, out: &Out) -> Result<()
 }
 
 async fn gather(target: &Target) -> Result<View, Failure> {
-    let view = View::gather_within(target, STATUS_WITHIN).await.reached();
+    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached();
     Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?.listing_groups())
 }
 
@@ -191,7 +191,7 @@ async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverRe
 async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> {
     let request = &plan.request;
     if GroupId(request.group) != GroupId::FIRST {
-        target.client_of_caller()?.announce_recovery(request.clone(), CALL_WITHIN).await?;
+        target.client_of_caller()?.announce_recovery(request.clone(), CALL_TIMEOUT).await?;
         until(target, plan, "has not learned of the recovery", |own| own.wanted_generation >= request.generation)
             .await?;
     }
@@ -208,8 +208,8 @@ async fn until(
     holds: impl Fn(&GroupStatus) -> bool,
 ) -> Result<(), Failure> {
     let id = GroupId(plan.request.group);
-    poll::until(STEP_WITHIN, async || {
-        let status = one_node::status(&target.credentials, &plan.api, STATUS_WITHIN).await.ok();
+    poll::until(STEP_TIMEOUT, async || {
+        let status = one_node::status(&target.credentials, &plan.api, STATUS_TIMEOUT).await.ok();
         let own =
             status.map(|status| status.groups.get(id.position()).cloned().unwrap_or_else(|| groups::only(&status)));
         Ok(match own {

@@ -27,8 +27,8 @@ pub(super) fn run(
     }
     let others: Vec<Directory> = others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?;
     let others = Vec::from_iter(others.iter().map(|directory| directory as &dyn Files));
-    let folder = tempfile::tempdir()?;
-    let scratch = Directory::open(&folder.path().join("copies"))?;
+    let temp_dir = tempfile::tempdir()?;
+    let scratch = Directory::open(&temp_dir.path().join("copies"))?;
     let identity = Identity { cluster_id: file.cluster_id.clone(), node: node.id };
     let name = &node.name;
     let outcomes = merge::install(own, file.groups.count, &identity, &others, &scratch)

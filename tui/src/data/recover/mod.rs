@@ -22,7 +22,7 @@ use raftdeck_control::{
         ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown,
     },
     failure::Failure,
-    launch::{Folder, new_cluster_id},
+    launch::{ClusterDirectory, new_cluster_id},
 };
 use raftdeck_replica::storage::{
     Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
@@ -123,15 +123,16 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
         let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
         return set_aside::run((&file, name), &Directory::open(data)?, args.to.as_deref(), out);
     }
-    let folder = match &args.data {
+    let cluster_dir = match &args.data {
         Some(_) => None,
-        None => Some(Folder::open(&cluster_args.local_dir("recover")?)?),
+        None => Some(ClusterDirectory::open(&cluster_args.local_dir("recover")?)?),
     };
-    let (file, node) = match &folder {
-        Some(folder) => (folder.file.clone(), folder.node(name)?.clone()),
+    let (file, node) = match &cluster_dir {
+        Some(cluster_dir) => (cluster_dir.file.clone(), cluster_dir.node(name)?.clone()),
         None => node_of_file(cluster_args, name)?,
     };
-    let data = args.data.clone().or(folder.as_ref().map(|folder| folder.home(&node))).unwrap_or_default();
+    let data =
+        args.data.clone().or(cluster_dir.as_ref().map(|cluster_dir| cluster_dir.home(&node))).unwrap_or_default();
     let is_directory = if args.set_aside { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
     if !is_directory {
         return Err(format!("{}: expected the data directory of a node", data.display()).into());
@@ -142,8 +143,8 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     }
     if let Some(named) = &args.merge {
         let mut others = named.clone();
-        if let Some(folder) = &folder {
-            let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| folder.home(other));
+        if let Some(cluster_dir) = &cluster_dir {
+            let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
             others.extend(homes.filter(|home| home.is_dir()));
         }
         return merge::run(&file, &node, &directory, &others, out);
@@ -152,8 +153,8 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
         let how = "start the nodes that are left, and name the groups without a quorum with --group";
         return Err(format!("this cluster has several groups: {how}").into());
     }
-    if let Some(folder) = &folder {
-        check_silent(folder, &node).await?;
+    if let Some(cluster_dir) = &cluster_dir {
+        check_silent(cluster_dir, &node).await?;
     }
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
@@ -162,7 +163,7 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     if survivor.identity.node != node.id {
         return Err(format!("{}: it belongs to {}, not to {}", data.display(), survivor.identity, node.name).into());
     }
-    let cluster_id = match &folder {
+    let cluster_id = match &cluster_dir {
         Some(_) => new_cluster_id(),
         None => {
             check_founder(&node)?;
@@ -182,8 +183,8 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     let new_file = file.clone();
     blocking("the new cluster is begun", move || recover(&recovered, &old, &id, &new_file).map_err(failed)).await?;
     directory.give_to_owner().map_err(|error| format!("{}: {error}", data.display()))?;
-    if let Some(folder) = &folder {
-        folder.change(|file| {
+    if let Some(cluster_dir) = &cluster_dir {
+        cluster_dir.change(|file| {
             file.cluster_id.clone_from(&cluster_id);
             file.nodes = vec![NodeEntry { joins: false, ..node.clone() }];
         })?;
@@ -192,9 +193,9 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
 }
 
 /// Refuses while another node of the folder runs: the old cluster may be alive.
-async fn check_silent(folder: &Folder, survivor: &NodeEntry) -> Result<(), Failure> {
-    let others: Vec<&NodeEntry> = folder.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
-    let answers = join_all(others.iter().map(|node| ready::identify(folder, node))).await;
+async fn check_silent(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> Result<(), Failure> {
+    let others: Vec<&NodeEntry> = cluster_dir.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
+    let answers = join_all(others.iter().map(|node| ready::identify(cluster_dir, node))).await;
     match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Answer::Node(_))) {
         Some((node, _)) => {
             let how = "stop it first; if a majority can run, the cluster needs no recovery";

@@ -43,8 +43,8 @@ pub(super) fn run(
     let mut draft = to.map(|to| new_draft(to).with_context(|| to.display().to_string())).transpose()?;
     let (mut rows, mut headers) = (Vec::new(), Vec::new());
     for group in GroupId::all(file.groups.count) {
-        let folder = tempfile::tempdir()?;
-        let mut copy = Directory::open(&folder.path().join("copy"))?;
+        let temp_dir = tempfile::tempdir()?;
+        let mut copy = Directory::open(&temp_dir.path().join("copy"))?;
         let found =
             if set_aside::has(directory, group)? { describe(directory, group, &copy, &mut file) } else { Ok(None) };
         let (sealed, header) = match found {
@@ -55,7 +55,7 @@ pub(super) fn run(
             nothing => {
                 rows.extend(nothing.err().map(|why| json!({ "group": group.0, "error": why.to_string() })));
                 copy.clear();
-                copy = Directory::open(&folder.path().join("copy"))?;
+                copy = Directory::open(&temp_dir.path().join("copy"))?;
                 backup::make_empty(&copy, group, now_ms(), 0)?;
                 let (sealed, header) = backup::seal(&copy)?;
                 (sealed, BackupHeader { source: BackupSource::None.into(), ..header })

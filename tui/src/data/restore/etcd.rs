@@ -57,8 +57,8 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
         memory_bytes: keys.least_memory_bytes(),
         changes: keys.change_count().saturating_sub(keys.len()) as u64,
     };
-    let folder = tempfile::tempdir()?;
-    let files = Directory::open(folder.path())?;
+    let temp_dir = tempfile::tempdir()?;
+    let files = Directory::open(temp_dir.path())?;
     backup::make_of_keys(&files, keys)?;
     let (sealed, header) = backup::seal(&files)?;
     let header = BackupHeader { voters: NODES, source: BackupSource::Etcd.into(), ..header };

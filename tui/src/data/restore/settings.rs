@@ -26,7 +26,7 @@ pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
 /// and the permission to inject faults are never taken over.
 pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
     if old.tls.is_some() {
-        new.tls = Some(TlsSettings { certificates: cert::FOLDER.into(), ..TlsSettings::default() });
+        new.tls = Some(TlsSettings { certificates: cert::DIRECTORY.into(), ..TlsSettings::default() });
     }
     if new.timing == Timing::default() {
         new.timing = old.timing;
@@ -52,7 +52,7 @@ pub(super) enum Loss {
     Tls,
     /// The backup has no settings, but its users show that there was TLS.
     Users(usize),
-    Retention {
+    LogCompaction {
         setting: String,
         old: u64,
         new: u64,
@@ -76,7 +76,7 @@ impl fmt::Display for Loss {
             Loss::Users(users) => {
                 write!(f, "the backup has {}, and a cluster without TLS would check no caller", count(*users, "user"))
             }
-            Loss::Retention { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
+            Loss::LogCompaction { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
             Loss::RetentionScope => f.write_str("keep_finished_per was \"group\" and would be \"cluster\""),
             Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
         }
@@ -89,7 +89,7 @@ pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
     for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
         for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
             let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
-            losses.extend((new < old).then_some(Loss::Retention { setting, old, new }));
+            losses.extend((new < old).then_some(Loss::LogCompaction { setting, old, new }));
         }
     }
     if counts_per_group(old) && !counts_per_group(new) {
@@ -174,7 +174,7 @@ fn action(handler: &Handler) -> String {
         None => format!("runs {}", shell_line(command)),
     };
     text.extend(user.iter().map(|user| format!(" as {user}")));
-    text.extend(working_directory.iter().map(|folder| format!(" in {}", folder.display())));
+    text.extend(working_directory.iter().map(|directory| format!(" in {}", directory.display())));
     text.extend(
         proxy
             .iter()

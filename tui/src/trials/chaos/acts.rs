@@ -1,8 +1,8 @@
 //! What an operator does to the nodes of a throwaway cluster: replaces disks, and drains, adds and removes nodes.
 //!
-//! An act begins before the faults of its round and is finished after them, so the faults hit its moves and refills.
+//! An act begins before the faults of its round and is finished after them, so the faults hit its moves and resyncs.
 //!
-//! Law: a disk is replaced only while all groups are whole, so each has a majority of disks left.
+//! Invariant: a disk is replaced only while all groups are whole, so each has a majority of disks left.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use raftdeck_control::{
     },
     commands::Command,
     failure::Failure,
-    launch::Folder,
+    launch::ClusterDirectory,
 };
 use raftdeck_shared::{
     ids::NodeId,
@@ -31,7 +31,7 @@ use raftdeck_shared::{
 use super::plan::{Act, Kind};
 
 /// A node of an overloaded machine gets this time to answer.
-pub(super) const STATUS_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause after a command has failed.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -40,7 +40,7 @@ pub(super) struct Operator {
     /// The cluster as it is now.
     pub(super) target: Target,
     /// Time for each step.
-    within: Duration,
+    timeout: Duration,
     /// The nodes that the cluster began with.
     founders: Vec<NodeId>,
     /// The nodes on which each group began.
@@ -72,15 +72,15 @@ impl Begun {
 }
 
 impl Operator {
-    pub(super) fn new(target: &Target, view: &View, within: Duration) -> Operator {
+    pub(super) fn new(target: &Target, view: &View, timeout: Duration) -> Operator {
         let founders: Vec<NodeId> = view.rows.iter().filter_map(|row| row.id().map(NodeId)).collect();
         let names = |nodes: &Nodes| nodes.iter().map(|id| view.name_of(id.0)).collect();
         let first_nodes = view.groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
         let newest = founders.iter().map(|id| id.0).max().unwrap_or_default();
-        Operator { target: target.clone(), within, founders, first_nodes, newest }
+        Operator { target: target.clone(), timeout, founders, first_nodes, newest }
     }
 
-    fn folder(&self) -> Result<&Folder, Failure> {
+    fn directory(&self) -> Result<&ClusterDirectory, Failure> {
         self.target.local("chaos")
     }
 
@@ -120,8 +120,8 @@ impl Operator {
             _ if self.first_nodes.is_empty() => Ok(()),
             _ => {
                 for name in nodes {
-                    let (id, target) = (self.folder()?.node(name)?.id, self.quiet());
-                    retry(self.within, async || placing::change(&target, Change::Drain(id.0)).await).await?;
+                    let (id, target) = (self.directory()?.node(name)?.id, self.quiet());
+                    retry(self.timeout, async || placing::change(&target, Change::Drain(id.0)).await).await?;
                 }
                 Ok(())
             }
@@ -150,12 +150,12 @@ impl Operator {
     }
 
     async fn remove(&mut self, name: &str) -> Result<(), Failure> {
-        let node = self.folder()?.node(name)?.clone();
+        let node = self.directory()?.node(name)?.clone();
         self.insist(&format!("remove {name}")).await?;
-        let folder = self.folder()?;
-        folder.forget(&node);
-        if self.founders.iter().all(|id| folder.file.by_id(*id).is_some()) {
-            folder
+        let directory = self.directory()?;
+        directory.forget(&node);
+        if self.founders.iter().all(|id| directory.file.by_id(*id).is_some()) {
+            directory
                 .change(|file| file.nodes.iter_mut().for_each(|node| node.joins = !self.founders.contains(&node.id)))?;
         }
         self.reload()
@@ -163,27 +163,27 @@ impl Operator {
 
     /// Kills a node, deletes its data, and starts it again. Its log stays, as `NAME.log`.
     fn replace_disk(&self, name: &str, keeps_id: bool) -> Result<(), Failure> {
-        let folder = self.folder()?;
-        let node = folder.node(name)?;
-        while folder.process(node).is_some() {
-            let _ = folder.kill(name); // It fails if the process takes long to end.
+        let directory = self.directory()?;
+        let node = directory.node(name)?;
+        while directory.process(node).is_some() {
+            let _ = directory.kill(name); // It fails if the process takes long to end.
         }
-        fs::rename(folder.log(node), folder.dir.join(format!("{name}.log")))?;
-        folder.wipe(node, !keeps_id)?;
+        fs::rename(directory.log(node), directory.dir.join(format!("{name}.log")))?;
+        directory.wipe(node, !keeps_id)?;
         if !keeps_id {
-            let _ = fs::remove_file(folder.dir.join(format!("{name}.generation"))); // It may not be written yet.
+            let _ = fs::remove_file(directory.dir.join(format!("{name}.generation"))); // It may not be written yet.
         }
-        Ok(folder.start(node, None).map(drop)?)
+        Ok(directory.start(node, None).map(drop)?)
     }
 
     /// Runs a command until it succeeds. Each continues where an earlier call has stopped.
     async fn insist(&mut self, line: &str) -> Result<(), Failure> {
-        let (command, dir) = (Command::parse(line.split(' '))?, self.folder()?.dir.clone());
+        let (command, dir) = (Command::parse(line.split(' '))?, self.directory()?.dir.clone());
         let run = async || {
-            let target = Target { caller: Caller::Silent, ..Target::of_folder(&Folder::open(&dir)?) };
+            let target = Target { caller: Caller::Silent, ..Target::of_directory(&ClusterDirectory::open(&dir)?) };
             command.run(&target).await.map(drop)
         };
-        let done = retry(self.within, run).await;
+        let done = retry(self.timeout, run).await;
         self.reload()?;
         done.map_err(|why| format!("{line}: {}", why.message()).into())
     }
@@ -194,24 +194,24 @@ impl Operator {
 
     /// Reads the cluster file again, if the nodes run in a folder.
     pub(super) fn reload(&mut self) -> Result<(), Failure> {
-        if let Some(folder) = &self.target.folder {
+        if let Some(directory) = &self.target.directory {
             self.target = Target {
                 credentials: self.target.credentials.clone(),
-                ..Target::of_folder(&Folder::open(&folder.dir)?)
+                ..Target::of_directory(&ClusterDirectory::open(&directory.dir)?)
             };
         }
         Ok(())
     }
 
     pub(super) async fn await_whole(&self) -> Result<(), Failure> {
-        whole(&self.target, self.within).await.map(drop)
+        whole(&self.target, self.timeout).await.map(drop)
     }
 }
 
 /// Waits until all members answer, each group is ok, and each replica has what was committed before.
-pub(super) async fn whole(target: &Target, within: Duration) -> Result<View, Failure> {
+pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<View, Failure> {
     let mut commits = BTreeMap::new();
-    poll::until(within, async || {
+    poll::until(timeout, async || {
         let asked = Instant::now();
         let view = look(target).await;
         let Some(why) = gap(&view.clone().listing_groups(), &mut commits) else { return Ok(Seen::Done(view)) };
@@ -223,12 +223,12 @@ pub(super) async fn whole(target: &Target, within: Duration) -> Result<View, Fai
 
 /// Asks all nodes, and gives those of an overloaded machine the time to answer.
 pub(super) async fn look(target: &Target) -> View {
-    View::gather_within(target, STATUS_WITHIN).await
+    View::gather_with_timeout(target, STATUS_TIMEOUT).await
 }
 
 /// Pauses after a look that began at `asked`. The slower the machine, the less of it goes into looks.
 pub(super) async fn rest(asked: Instant) {
-    tokio::time::sleep((2 * asked.elapsed()).min(STATUS_WITHIN)).await;
+    tokio::time::sleep((2 * asked.elapsed()).min(STATUS_TIMEOUT)).await;
 }
 
 /// Says why a cluster is not whole. `commits` keeps what each group had committed when it was first seen with a leader.
@@ -263,8 +263,8 @@ fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
 }
 
 /// Repeats `work` until it succeeds, and returns its last error when the time is over.
-pub(super) async fn retry<T>(within: Duration, work: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
-    poll::until(within, async || match work().await {
+pub(super) async fn retry<T>(timeout: Duration, work: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    poll::until(timeout, async || match work().await {
         Ok(done) => Ok(Seen::Done(done)),
         Err(why) => {
             tokio::time::sleep(PAUSE).await;

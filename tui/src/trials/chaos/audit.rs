@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use raftdeck_control::{cluster::CALL_WITHIN, failure::Failure, load::Clients, text::count};
+use raftdeck_control::{cluster::CALL_TIMEOUT, failure::Failure, load::Clients, text::count};
 use raftdeck_shared::{
     client::{Client, ClientError},
     groups::group_of_job,
@@ -25,7 +25,7 @@ pub(super) const KEPT_PER_GROUP: u64 = 10 * JOBS_MAX as u64;
 pub(super) type Finished = BTreeMap<u64, u64>;
 
 /// Returns the violations.
-pub(super) async fn run(clients: &Clients, finished: Finished, within: Duration) -> Vec<String> {
+pub(super) async fn run(clients: &Clients, finished: Finished, timeout: Duration) -> Vec<String> {
     let mut groups: BTreeMap<GroupId, Finished> = BTreeMap::new();
     for (id, at_ms) in finished {
         groups.entry(group_of_job(id)).or_default().insert(id, at_ms);
@@ -36,7 +36,7 @@ pub(super) async fn run(clients: &Clients, finished: Finished, within: Duration)
             let client = clients.borrow().in_group(group);
             of_group(&client, finished.clone()).await
         };
-        match retry(within, audit).await {
+        match retry(timeout, audit).await {
             Ok(found) => violations.extend(found),
             Err(why) => violations.push(format!("the jobs of group {} cannot be read: {}", group.0, why.message())),
         }
@@ -48,7 +48,7 @@ async fn of_group(client: &Client, mut unseen: Finished) -> Result<Vec<String>, 
     let mut before_id = unseen.keys().last().map_or(0, |id| id + 1);
     while unseen.keys().next().is_some_and(|id| *id < before_id) {
         let request = ListRequest { before_id, limit: 1_000, allow_empty: true, ..ListRequest::default() };
-        let page = client.list(request, CALL_WITHIN).await?;
+        let page = client.list(request, CALL_TIMEOUT).await?;
         for job in page.jobs {
             if unseen.get(&job.id).copied() == job.finished_at_ms {
                 unseen.remove(&job.id);
@@ -58,7 +58,7 @@ async fn of_group(client: &Client, mut unseen: Finished) -> Result<Vec<String>, 
     }
     let (mut gone, mut changed) = (Vec::new(), Vec::new());
     for (id, at_ms) in unseen {
-        match client.get(JobId(id), 0, CALL_WITHIN).await.map(|reply| reply.job) {
+        match client.get(JobId(id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
             Ok(Some(job)) => changed.extend((job.finished_at_ms != Some(at_ms)).then_some(id)),
             Ok(None) | Err(ClientError::Refused { code: Code::NotFound, .. }) => gone.push(id),
             Err(error) => return Err(error.into()),

@@ -172,13 +172,13 @@ impl Chart {
         let acknowledged = record.submits.iter().filter_map(|submit| Some(submit.at + submit.took?));
         let acknowledged = per_second(&mut acknowledged.into_iter());
         let ended = per_second(&mut record.ends.iter().copied());
-        let most = acknowledged.iter().chain(&ended).copied().fold(1.0, f64::max);
+        let maximum = acknowledged.iter().chain(&ended).copied().fold(1.0, f64::max);
         self.title("Jobs per second: <tspan class=\"a\">acknowledged</tspan>, <tspan class=\"b\">ended</tspan>");
-        for (part, label) in [(0.0, "0".to_owned()), (1.0, format!("{most:.0}"))] {
+        for (part, label) in [(0.0, "0".to_owned()), (1.0, format!("{maximum:.0}"))] {
             self.level(part, &label);
         }
         for (class, rates) in [("b", &ended), ("a", &acknowledged)] {
-            let points = rates.iter().enumerate().map(|(place, rate)| (place as u64 * stretch, rate / most));
+            let points = rates.iter().enumerate().map(|(place, rate)| (place as u64 * stretch, rate / maximum));
             self.curve(class, &points.collect::<Vec<_>>());
         }
         self.y += PLOT_HEIGHT + GAP;

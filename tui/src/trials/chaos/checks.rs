@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::join_all;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     failure::Failure,
     load::{Clients, VIOLATIONS_MAX},
     text::{ms, now_ms},
@@ -167,17 +167,17 @@ impl Checks {
     }
 
     /// Checks schedules and keys a last time, and removes them.
-    pub(super) async fn finish(&self, within: Duration) -> Result<(), Failure> {
+    pub(super) async fn finish(&self, timeout: Duration) -> Result<(), Failure> {
         for number in 0..SCHEDULES {
             let client = self.clients.borrow().clone();
-            retry(within, async || {
-                let all = client.schedules("", CALL_WITHIN).await?.schedules;
+            retry(timeout, async || {
+                let all = client.schedules("", CALL_TIMEOUT).await?.schedules;
                 let name = format!("{}-{number}", self.name);
                 if all.iter().any(|status| status.schedule.as_ref().is_some_and(|own| own.name == name)) {
                     self.check_fires(number).await?;
                     self.fires.borrow_mut()[number].0.clear();
                     let change = Some(Change::Remove(true));
-                    client.call(ChangeScheduleRequest { name, change, session: None }, CALL_WITHIN).await?;
+                    client.call(ChangeScheduleRequest { name, change, session: None }, CALL_TIMEOUT).await?;
                 } else if !self.fires.borrow()[number].0.is_empty() {
                     self.violated(format!("schedule {name} has fired, and is gone"));
                 }
@@ -190,9 +190,9 @@ impl Checks {
         }
         let keys = self.targets.borrow().keys()?;
         for place in 0..KEYS {
-            retry(within, async || self.check_key(&keys, place).await).await?;
+            retry(timeout, async || self.check_key(&keys, place).await).await?;
         }
-        retry(within, async || Ok(keys.delete(KeyRange::prefix(format!("{}/", self.name))).await?)).await.map(drop)
+        retry(timeout, async || Ok(keys.delete(KeyRange::prefix(format!("{}/", self.name))).await?)).await.map(drop)
     }
 
     async fn run_schedule(&self, number: usize, length: Duration) {
@@ -213,7 +213,7 @@ impl Checks {
         let request = SetScheduleRequest { schedule: Some(schedule), replace: false, session: None };
         loop {
             let client = self.clients.borrow().clone();
-            if client.call(request.clone(), CALL_WITHIN).await.is_ok() {
+            if client.call(request.clone(), CALL_TIMEOUT).await.is_ok() {
                 break;
             }
             sleep(PAUSE).await;
@@ -228,8 +228,8 @@ impl Checks {
         let (client, name) = (self.clients.borrow().clone(), format!("{}-{number}", self.name));
         let newest =
             ListRequest { queue: fires_queue(number), limit: 200, allow_empty: true, ..ListRequest::default() };
-        let jobs: Vec<u64> = client.list(newest, CALL_WITHIN).await?.jobs.iter().map(|job| job.id).collect();
-        let status = client.schedules(&name, CALL_WITHIN).await?.schedules.pop().unwrap_or_default();
+        let jobs: Vec<u64> = client.list(newest, CALL_TIMEOUT).await?.jobs.iter().map(|job| job.id).collect();
+        let status = client.schedules(&name, CALL_TIMEOUT).await?.schedules.pop().unwrap_or_default();
         match self.fires.borrow_mut()[number].judge(&jobs, &status.history) {
             Ok(fires) => self.checked.borrow_mut().fires += fires,
             Err(why) => self.violated(format!("schedule {name}: {why}")),

@@ -10,10 +10,10 @@ use std::{
 use clap::ValueEnum;
 use futures_util::future::join_all;
 use raftdeck_control::{
-    cluster::{CALL_WITHIN, Target, View},
+    cluster::{CALL_TIMEOUT, Target, View},
     commands::Command,
     failure::Failure,
-    launch::{Folder, bit_flip::flip_jobs},
+    launch::{ClusterDirectory, bit_flip::flip_jobs},
     text::{format_duration, now_ms},
 };
 use raftdeck_shared::{client::KeyRange, groups::group_of_queue, ids::GroupId, wire::NewJob};
@@ -128,8 +128,8 @@ impl Minority {
 /// Injects a fault, or gives it a new end.
 pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
     if let Some(node) = line.strip_prefix(plan::FLIP) {
-        let folder = Folder::open(&target.local("a corrupt disk")?.dir)?;
-        return Ok(flip_jobs(&folder.home(folder.node(node)?), FLIPS_MAX).map(drop)?);
+        let directory = ClusterDirectory::open(&target.local("a corrupt disk")?.dir)?;
+        return Ok(flip_jobs(&directory.home(directory.node(node)?), FLIPS_MAX).map(drop)?);
     }
     let command = Command::parse(line.split(' '))?;
     let injected = retry(2 * RENEW_INTERVAL, async || command.run(target).await.map(drop)).await;
@@ -174,7 +174,7 @@ impl Probes {
             self.probe(group, length, max_outage, async move || {
                 if let Some(queue) = queue {
                     let job = NewJob { handler: "echo".into(), queue: queue.clone(), ..NewJob::default() };
-                    client.submit(job, CALL_WITHIN).await?;
+                    client.submit(job, CALL_TIMEOUT).await?;
                 } else {
                     keys.put(key.clone(), "").await?;
                     keys.delete(KeyRange::prefix(key.clone())).await?;

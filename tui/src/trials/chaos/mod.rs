@@ -137,7 +137,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: &Out) -> Result<(), 
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
             let own = Temporary::create("chaos", cluster_args.dir.as_deref(), &file)?;
             // Nodes that are only slow get more time in the run.
-            let is_running = || own.folder.file.nodes.iter().all(|node| own.folder.process(node).is_some());
+            let is_running = || own.directory.file.nodes.iter().all(|node| own.directory.process(node).is_some());
             let start =
                 async { own.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
             signals.or("chaos", start).await?;
@@ -145,7 +145,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: &Out) -> Result<(), 
         }
     };
     let target = match &own {
-        Some(own) => Target::of_folder(&own.folder),
+        Some(own) => Target::of_directory(&own.directory),
         None => Target::find_named(cluster_args)?,
     };
     let Chaos { length, rate, leader_within, recover_within, .. } = *args;

@@ -55,7 +55,8 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
     let ended = format!("{} completed, {} failed as meant", jobs.completed, jobs.discarded);
     let bad = format!("{} lost, {} ended in another way", jobs.lost, jobs.wrong);
     let outages = record.leaderships().filter(|(_, _, leader)| leader.is_none()).map(|(from, to, _)| to - from);
-    let (sum, longest) = outages.fold((Duration::ZERO, Duration::ZERO), |(sum, most), one| (sum + one, most.max(one)));
+    let (sum, longest) =
+        outages.fold((Duration::ZERO, Duration::ZERO), |(sum, maximum), one| (sum + one, maximum.max(one)));
     let mut rows = vec![
         ("Cluster", format!("{}, {} nodes, release {}", record.cluster, verdict.nodes, record.version)),
         ("Time", format!("{} for {}", date(record.started_at_ms), since(record.length))),

@@ -6,7 +6,7 @@
 //!
 //! With a broken minority there is one round, which lasts until the last job has ended.
 //!
-//! Laws:
+//! Invariants:
 //! - however the run ends, its faults are healed and killed nodes are started;
 //! - disks and members change only in a throwaway cluster.
 
@@ -38,7 +38,7 @@ use tokio::{
 };
 
 use super::{
-    acts::{Begun, Operator, STATUS_WITHIN, look, rest, whole},
+    acts::{Begun, Operator, STATUS_TIMEOUT, look, rest, whole},
     audit::{self, Finished},
     checks::{Checked, Checks},
     minority::{self, Drawn, Minority, Probes},
@@ -313,11 +313,11 @@ impl Jobs<'_> {
         }
     }
 
-    /// Runs until no more jobs are submitted and all have ended, or until there was no news for `patience`.
-    async fn follow(&mut self, patience: Option<Duration>) {
+    /// Runs until no more jobs are submitted and all have ended, or until there was no news for `time_limit`.
+    async fn follow(&mut self, time_limit: Option<Duration>) {
         loop {
             tokio::select! {
-                news = timeout(patience.unwrap_or(Duration::MAX), self.load.next()) => match news {
+                news = timeout(time_limit.unwrap_or(Duration::MAX), self.load.next()) => match news {
                     Ok(Some(news)) => self.note(&news),
                     Ok(None) | Err(_) => return,
                 },
@@ -416,7 +416,7 @@ impl<'a> Rounds<'a> {
             let view = look(&self.operator.target).await;
             let leader = view.leader_id().map(|id| view.name_of(id));
             let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
-            let round = plan::draw(seed, number, &nodes, leader.as_deref(), self.operator.target.folder.is_some());
+            let round = plan::draw(seed, number, &nodes, leader.as_deref(), self.operator.target.directory.is_some());
             self.inject(&round).await?;
             sleep(round.lasts.min(length.saturating_sub(self.start.elapsed()))).await;
             self.repair().await;
@@ -501,25 +501,25 @@ impl<'a> Rounds<'a> {
     /// Starts the nodes of the folder that do not run, and waits until all answer.
     async fn start_nodes(&mut self) {
         let _ = self.operator.reload(); // An act that was interrupted may have changed the file.
-        let Some(folder) = self.operator.target.folder.clone() else { return };
+        let Some(directory) = self.operator.target.directory.clone() else { return };
         let mut started = BTreeSet::new();
         let all_answer = poll::until(self.settings.recover_within, async || {
             let mut seen = Seen::Done(());
-            for node in &folder.file.nodes {
+            for node in &directory.file.nodes {
                 let name = &node.name;
-                let status = one_node::status(&folder.credentials, &node.api.to_string(), STATUS_WITHIN).await;
-                if status.is_ok_and(|status| status.cluster_id == folder.file.cluster_id) {
+                let status = one_node::status(&directory.credentials, &node.api.to_string(), STATUS_TIMEOUT).await;
+                if status.is_ok_and(|status| status.cluster_id == directory.file.cluster_id) {
                     continue;
                 }
                 seen = Seen::NotYet(format!("{name} does not answer after its start"));
-                if folder.process(node).is_none() {
+                if directory.process(node).is_none() {
                     if !self.killed.remove(name) {
-                        self.violated(format!("{name} has ended by itself: {}", folder.last_error(node, 0)));
+                        self.violated(format!("{name} has ended by itself: {}", directory.last_error(node, 0)));
                     }
                     if !started.insert(name) {
                         return Err(format!("{name} does not start"));
                     }
-                    folder.start(node, folder.terminal_of_others().as_ref())?;
+                    directory.start(node, directory.terminal_of_others().as_ref())?;
                 }
             }
             Ok(seen)

@@ -8,7 +8,7 @@
 //! bounded: when it is full it is thinned, and old facts go in whole stretches from checkpoint to checkpoint.
 //! That of a recording is whole.
 //!
-//! Laws:
+//! Invariants:
 //! - a world of the past is made by the same function as the live one. A fact that comes late is also given to the checkpoints
 //!   after it;
 //! - there is always a checkpoint at or before the first record, so every position that is kept can be shown.
@@ -101,7 +101,7 @@ pub struct History {
     /// Older records are dropped, and the oldest if there are more bytes.
     max_ms: u64,
     max_bytes: usize,
-    /// Laws known to be broken.
+    /// Invariants known to be broken.
     broken: usize,
     /// When a fault last began or ended.
     fault_run_ms: Option<u64>,

@@ -17,7 +17,7 @@ pub enum Mark {
     Event,
     /// A fault, a command of the operator, or a role that changed.
     Turn,
-    /// A law was broken.
+    /// An invariant was broken.
     Broken,
 }
 

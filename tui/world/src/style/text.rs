@@ -3,7 +3,7 @@
 //! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`](raftdeck_shared::plain::plain)), and characters
 //! that take no cell, because they would shift all cells behind them.
 //!
-//! Law: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
+//! Invariant: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
 pub use raftdeck_control::text::cells::{CHARS_MAX, clean, natural, width};
 use raftdeck_control::text::{abbreviation::abbreviate, cells, span_ms};

@@ -5,7 +5,7 @@
 //! - nodes that applied the same index have the same state (state machine safety);
 //! - the commit index of a node never falls while its process runs, unless its replica has moved away.
 //!
-//! These are not proofs, because the console sees samples. The counts say how much was compared, and a broken law comes with its
+//! These are not proofs, because the console sees samples. The counts say how much was compared, and a broken invariant comes with its
 //! evidence.
 
 use std::collections::BTreeMap;
@@ -89,7 +89,7 @@ impl Checks {
         }
     }
 
-    /// Adds the evidence of a broken law.
+    /// Adds the evidence of a broken invariant.
     pub fn found(&mut self, evidence: String) {
         if self.broken.len() < BROKEN_MAX && !self.broken.contains(&evidence) {
             self.broken.push(evidence);

@@ -14,7 +14,7 @@ impl Depth {
         let second = run_ms / 1000;
         match self.0.back_mut() {
             Some((.., last)) if *last == waiting => {}
-            Some((at, most, last)) if *at >= second => (*most, *last) = (waiting.max(*most), waiting),
+            Some((at, maximum, last)) if *at >= second => (*maximum, *last) = (waiting.max(*maximum), waiting),
             _ => self.0.push_back((second, waiting, waiting)),
         }
         while self.0.get(1).is_some_and(|(at, ..)| at.saturating_add(KEPT_S) < second) {
@@ -26,8 +26,8 @@ impl Depth {
     pub fn until(&self, run_ms: u64, seconds: usize) -> impl Iterator<Item = Option<u64>> + Clone {
         (0..seconds as u64).rev().map(move |ago| {
             let second = (run_ms / 1000).checked_sub(ago)?;
-            let (at, most, last) = self.0[self.0.partition_point(|(at, ..)| *at <= second).checked_sub(1)?];
-            Some(if at == second { most } else { last })
+            let (at, maximum, last) = self.0[self.0.partition_point(|(at, ..)| *at <= second).checked_sub(1)?];
+            Some(if at == second { maximum } else { last })
         })
     }
 
@@ -36,7 +36,7 @@ impl Depth {
         let first = self.0.partition_point(|(at, ..)| *at < from_ms / 1000);
         let before = self.0.range(..first).next_back().map(|(.., last)| *last);
         let inside = self.0.range(first..).take_while(|(at, ..)| *at <= until_ms / 1000);
-        inside.map(|(_, most, _)| *most).max().max(before)
+        inside.map(|(_, maximum, _)| *maximum).max().max(before)
     }
 
     /// Whether a graph of it still moves.

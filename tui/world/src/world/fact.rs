@@ -78,7 +78,7 @@ pub enum Fact {
         #[serde(alias = "cue")]
         action: ActionKind,
     },
-    /// The simulator found a broken law.
+    /// The simulator found a broken invariant.
     Broken(String),
     /// A part of a node's journal. It is no part of a recording, which has only what happened meanwhile.
     #[serde(skip)]

@@ -22,7 +22,7 @@ pub struct Leadership {
     /// The last leader that had a majority.
     last: Option<(NodeId, Term)>,
     /// When each of its followers last heard it.
-    heard_at_ms: BTreeMap<NodeId, u64>,
+    last_contact_at_ms: BTreeMap<NodeId, u64>,
     /// The newest election that was observed, and its time.
     elected: Option<(Term, NodeId, u64)>,
     /// The newest term that began with a transfer, and its time.
@@ -63,12 +63,12 @@ impl Leadership {
     /// The connection of a node to a peer broke.
     pub fn link_lost(&mut self, at: NodeId, peer: NodeId, at_ms: u64) {
         if self.last.is_some_and(|(leader, _)| leader == peer) {
-            self.heard(at, at_ms);
+            self.record_contact(at, at_ms);
         }
     }
 
-    fn heard(&mut self, by: NodeId, at_ms: u64) {
-        let last = self.heard_at_ms.entry(by).or_default();
+    fn record_contact(&mut self, by: NodeId, at_ms: u64) {
+        let last = self.last_contact_at_ms.entry(by).or_default();
         *last = at_ms.max(*last);
     }
 
@@ -82,7 +82,7 @@ impl Leadership {
     ) -> Option<Change> {
         if let Some((id, term)) = self.last {
             for status in live.filter(|s| s.role() == Role::Follower && (s.leader, s.term) == (id.0, term.0)) {
-                self.heard(status.id(), status.at_ms.saturating_sub(status.heard_ms));
+                self.record_contact(status.id(), status.at_ms.saturating_sub(status.heard_ms));
             }
         }
         let Some(leader) = leader else {
@@ -97,13 +97,13 @@ impl Leadership {
         if before == self.last {
             return None;
         }
-        let heard_at_ms = std::mem::take(&mut self.heard_at_ms);
+        let last_contact_at_ms = std::mem::take(&mut self.last_contact_at_ms);
         let (old, voters) = (before.map(|(id, _)| id), leader.voters());
         let by_majority = |at_ms: &u64| {
-            let heard = |node| heard_at_ms.get(&node).is_some_and(|heard_ms| heard_ms >= at_ms);
+            let heard = |node| last_contact_at_ms.get(&node).is_some_and(|heard_ms| heard_ms >= at_ms);
             voters.majority(|node| Some(node) == old || heard(node))
         };
-        let by_majority_at_ms = heard_at_ms.values().copied().filter(by_majority).max();
+        let by_majority_at_ms = last_contact_at_ms.values().copied().filter(by_majority).max();
         let elected = self.elected.filter(|(of, node, _)| (*of, *node) == (term, id));
         let elected_at_ms = elected.map_or(leader.at_ms, |(_, _, at_ms)| at_ms);
         let lost_at_ms =

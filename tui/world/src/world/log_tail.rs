@@ -3,7 +3,7 @@
 //! A status shows some dozens of entries and comes ten times a second from each node, but a log rarely changes its term. Ranges
 //! need so little memory that the history of minutes fits.
 //!
-//! Law: ranges are ascending and do not overlap.
+//! Invariant: ranges are ascending and do not overlap.
 
 use raftdeck_shared::ids::{Index, Term};
 use serde::{Deserialize, Serialize};

@@ -18,7 +18,7 @@ use raftdeck_shared::{
 use super::{events::Stamp, fault, hidden::Hidden, status::Status};
 
 /// A vote request without an answer for this long is lost.
-const ANSWER_WITHIN_MS: u64 = 1_000;
+const ANSWER_TIMEOUT_MS: u64 = 1_000;
 
 /// Messages that a fault drops within this time make one row.
 const TOGETHER_MS: u64 = 1_000;
@@ -101,7 +101,7 @@ impl Losses {
 
     /// A candidate asked these voters, which have not answered yet.
     pub fn asked(&mut self, request: &Arc<Observation>, silent: BTreeMap<NodeId, Option<String>>, run_ms: u64) {
-        let until_run_ms = run_ms.saturating_add(ANSWER_WITHIN_MS);
+        let until_run_ms = run_ms.saturating_add(ANSWER_TIMEOUT_MS);
         push(&mut self.asked, Asked { request: Arc::clone(request), silent, until_run_ms });
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_control::cluster::{
     groups::{Group, stalled_ms},
-    quorum::{Network, Nodes, Voters, broken_links, hears, is_frozen, is_refilling},
+    quorum::{Network, Nodes, Voters, broken_links, hears, is_frozen, is_resyncing},
     terms::{self, Report},
 };
 use raftdeck_shared::{
@@ -127,7 +127,7 @@ fn reaches(nodes: &[Node], node: NodeId, voter: NodeId) -> bool {
     let is_frozen = live().any(|status| status.id() == voter && is_frozen(status));
     let commit = live().map(|status| status.commit).max().unwrap_or_default();
     let has_no_vote =
-        live().any(|status| [node, voter].contains(&status.id()) && is_refilling(status.damaged, status.last, commit));
+        live().any(|status| [node, voter].contains(&status.id()) && is_resyncing(status.damaged, status.last, commit));
     !has_no_vote && (voter == node || (is_up && !is_frozen && !breaks(node, voter) && !breaks(voter, node)))
 }
 

@@ -1,13 +1,13 @@
 //! Reads a file, which may be anything.
 //!
-//! Law: time and memory are bounded by the size of the file. No page is read twice, and the rows together are no larger than the file.
+//! Invariant: time and memory are bounded by the size of the file. No page is read twice, and the rows together are no larger than the file.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::{BRANCH, HEADER_BYTES, LEAF, MAGIC, VERSION, fnv1a};
-use crate::SnapshotError::{self, Damaged};
+use crate::SnapshotError::{self, Corrupt};
 
 /// The fields of the metadata, without their checksum.
 const META_BYTES: usize = 56;
@@ -15,7 +15,7 @@ const META_BYTES: usize = 56;
 /// The flag of a row whose value is a bucket.
 const IS_BUCKET: usize = 1;
 
-const OUTSIDE: SnapshotError = Damaged("an element lies outside of its page");
+const OUTSIDE: SnapshotError = Corrupt("an element lies outside of its page");
 
 /// A key with its value.
 pub(crate) type Row = (Bytes, Bytes);
@@ -51,9 +51,9 @@ pub(crate) fn has_magic(start: &[u8]) -> bool {
 /// Returns the transaction, the size of a page and the page of the root, if the metadata at this place is sound.
 fn meta(file: &[u8], at: usize) -> Option<(u64, usize, usize)> {
     let meta = file.get(at..)?.get(HEADER_BYTES..)?;
-    let is_sound =
+    let is_healthy =
         number(meta, META_BYTES, 8)? == fnv1a(&meta[..META_BYTES]) && number(meta, 4, 4)? == u64::from(VERSION);
-    is_sound.then_some((
+    is_healthy.then_some((
         number(meta, 48, 8)?,
         size(meta, 8, 4).ok().filter(|bytes| *bytes >= 512)?,
         size(meta, 16, 8).ok()?,
@@ -62,7 +62,7 @@ fn meta(file: &[u8], at: usize) -> Option<(u64, usize, usize)> {
 
 impl File {
     pub(crate) fn open(bytes: Bytes) -> Result<File, SnapshotError> {
-        let first = meta(&bytes, 0).ok_or(Damaged("its first page is not that of bbolt, version 2"))?;
+        let first = meta(&bytes, 0).ok_or(Corrupt("its first page is not that of bbolt, version 2"))?;
         let (_, page_bytes, root) = meta(&bytes, first.1).map_or(first, |second| second.max(first));
         // A small bucket is inside the row that names it, and so is taken twice.
         let mut file = File { left: 2 * bytes.len(), bytes, page_bytes, visited: BTreeSet::new(), buckets: Vec::new() };
@@ -82,11 +82,11 @@ impl File {
     }
 
     fn page(&mut self, id: usize) -> Result<Bytes, SnapshotError> {
-        let missing = Damaged("a page is missing");
+        let missing = Corrupt("a page is missing");
         let at = id.checked_mul(self.page_bytes).ok_or(missing)?;
         let header = part(&self.bytes, at, HEADER_BYTES).ok_or(missing)?;
         if size(&header, 0, 8)? != id || !self.visited.insert(id) {
-            return Err(Damaged("a page is in the wrong place, or is used twice"));
+            return Err(Corrupt("a page is in the wrong place, or is used twice"));
         }
         let length = size(&header, 12, 4)?.saturating_add(1).saturating_mul(self.page_bytes);
         part(&self.bytes, at, length).ok_or(missing)
@@ -107,15 +107,15 @@ impl File {
                         let mut value =
                             part(&page, start, key_bytes.saturating_add(size(&page, at + 12, 4)?)).ok_or(OUTSIDE)?;
                         self.left =
-                            self.left.checked_sub(HEADER_BYTES + value.len()).ok_or(Damaged("its rows overlap"))?;
+                            self.left.checked_sub(HEADER_BYTES + value.len()).ok_or(Corrupt("its rows overlap"))?;
                         let key = value.split_to(key_bytes);
                         if size(&page, at, 4)? != flags || rows.last().is_some_and(|(last, _)| *last >= key) {
-                            return Err(Damaged("a row is of the wrong kind, or out of order"));
+                            return Err(Corrupt("a row is of the wrong kind, or out of order"));
                         }
                         rows.push((key, value));
                     }
                 }
-                _ => return Err(Damaged("a page is no part of a tree")),
+                _ => return Err(Corrupt("a page is no part of a tree")),
             }
         }
         Ok(rows)

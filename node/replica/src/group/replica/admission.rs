@@ -16,7 +16,7 @@ enum Admitted {
 
 /// What would become of a call in a group. A call for several groups goes to them in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Prospect {
+pub enum Prediction {
     /// Its session has run it there, or is running it.
     Done,
     Refused,
@@ -60,27 +60,27 @@ impl Replica {
 
     /// Says what would become of a call if it were requested now. `unix_ms` is the wall clock.
     #[must_use]
-    pub fn predict(&self, mut call: Call, unix_ms: u64) -> Prospect {
+    pub fn predict(&self, mut call: Call, unix_ms: u64) -> Prediction {
         let machine = &self.machine;
         if let Some(session) = call.session {
             if machine.has_run(session) || self.long_polls.in_flight().any(|poll| poll.session == call.session) {
-                return Prospect::Done;
+                return Prediction::Done;
             }
             if !machine.is_new_call(session) {
-                return Prospect::Refused;
+                return Prediction::Refused;
             }
         }
         let admitted = self.admit(&mut call, &[]);
         if call.op.as_claim().is_some() {
-            return if admitted == Ok(Admitted::ToLog) { Prospect::Ready } else { Prospect::Idle };
+            return if admitted == Ok(Admitted::ToLog) { Prediction::Ready } else { Prediction::Idle };
         }
         // A session ends only with the next entry, and an idle group writes none.
         let idle_ms = call.session.and_then(|call| machine.idle_ms(call.session));
         let would_expire = idle_ms.is_some_and(|ms| ms + unix_ms.saturating_sub(machine.now_ms()) >= SESSION_TTL_MS);
         if admitted.is_err() || would_expire || self.has_conflict(&call.op) {
-            Prospect::Refused
+            Prediction::Refused
         } else {
-            Prospect::Ready
+            Prediction::Ready
         }
     }
 
@@ -190,7 +190,7 @@ impl Replica {
         let state = overhead + self.machine.service().memory_before(op, limit - overhead)?;
         let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
         let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
-        let log = self.retention.counted_bytes(&self.raft) + coming as u64 + proposed();
+        let log = self.compaction.counted_bytes(&self.raft) + coming as u64 + proposed();
         (state + log >= limit).then(|| MemoryUse {
             bytes: self.machine.service().memory_bytes() + overhead + log,
             limit,

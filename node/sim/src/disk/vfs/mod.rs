@@ -13,7 +13,7 @@
 //! | the disk is full | [`Drive::limit`] |
 //! | flipped bits, truncated files, an empty directory, an old copy restored | [`Drive::flip`], [`Drive::shorten`], [`Drive::wipe`], [`Drive::restore`] |
 //!
-//! Laws:
+//! Invariants:
 //! - a drive has no clock and no randomness of its own: the same calls on drives with the same seed give the same
 //!   bytes;
 //! - after a kill nothing reaches the files, although SQLite writes a lot when a connection is closed. A connection

@@ -17,7 +17,7 @@ use std::{
 };
 
 use raftdeck_raft::NodeId;
-use raftdeck_replica::{group::Retention, scheduler::Pacing};
+use raftdeck_replica::{group::LogCompaction, scheduler::Pacing};
 use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
@@ -74,15 +74,15 @@ impl<'a> Run<'a> {
         let mut rng = StdRng::seed_from_u64(!outcome.seed);
         let groups = if options.groups == 1 { 1 } else { rng.random_range(2..=3) };
         let count = if rng.random_bool(0.8) { 3 } else { 5 };
-        let mut retention = Retention::new(10_000, KEPT_BYTES);
-        retention.behind_bytes = KEPT_BYTES;
-        retention.deleted_bytes_max = WRITE_BYTES_MAX / 2;
+        let mut compaction = LogCompaction::new(10_000, KEPT_BYTES);
+        compaction.behind_bytes = KEPT_BYTES;
+        compaction.deleted_bytes_max = WRITE_BYTES_MAX / 2;
         let disk_us = 50..=rng.random_range(200..10_000);
         // From the timing of a local cluster to that of `init`.
         let election_min_ms = [Timing::default().election_min_ms, 600, 1_200][(outcome.seed % 3) as usize];
         let timing = Timing { election_min_ms, election_max_ms: 2 * election_min_ms, ..Timing::default() };
         let nodes = Nodes::new(count, groups, (count as usize, 1), || Options {
-            retention,
+            compaction,
             timing,
             disk_us: disk_us.clone(),
             pacing: Pacing { scrub_bytes_per_s: 2_000_000, ..Pacing::DEFAULT },

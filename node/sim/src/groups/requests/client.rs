@@ -31,8 +31,8 @@ pub(super) struct Client {
     pub(super) group_count: usize,
 }
 
-pub(super) fn check(holds: bool, law: &'static str, evidence: impl std::fmt::Debug) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation::Feature { law, evidence: format!("{evidence:?}") }) }
+pub(super) fn check(holds: bool, invariant: &'static str, evidence: impl std::fmt::Debug) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation::Feature { invariant, evidence: format!("{evidence:?}") }) }
 }
 
 pub(super) fn grant(queues: &[String]) -> Change {
@@ -162,16 +162,21 @@ impl Client {
     pub(super) async fn job(&self, id: JobId) -> Option<Job> {
         let read = move |host: Process| async move {
             let group = host.group(GroupId(id.group()))?;
-            group.confirm(0).await?;
+            group.read_barrier(0).await?;
             Ok(group.look_up(id).await?.job().cloned())
         };
         self.at_leader(GroupId(id.group()), read).await
     }
 
-    pub(super) async fn expect(&self, jobs: &[JobId], state: JobState, law: &'static str) -> Result<(), Violation> {
+    pub(super) async fn expect(
+        &self,
+        jobs: &[JobId],
+        state: JobState,
+        invariant: &'static str,
+    ) -> Result<(), Violation> {
         for &id in jobs {
             let found = self.job(id).await.map(|job| job.state);
-            check(found == Some(state), law, (id, found))?;
+            check(found == Some(state), invariant, (id, found))?;
         }
         Ok(())
     }

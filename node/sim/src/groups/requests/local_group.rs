@@ -76,7 +76,7 @@ impl LocalGroup for Group {
         self.published().retention.clone()
     }
 
-    async fn confirm(&self, _min_index: u64) -> Result<(), Status> {
+    async fn read_barrier(&self, _min_index: u64) -> Result<(), Status> {
         let Group { node, id, .. } = *self;
         let sent = self.runtime.with(move |world| {
             let ticket = world.group(id).steer(node, Steer::Read);

@@ -9,11 +9,11 @@ use std::{
 use raftdeck_access::audit::Outcome;
 use raftdeck_jobs::{Claim, JobId, Op, Reply, SessionCall, SessionId};
 use raftdeck_protocol::{
-    Host, LocalGroup as _, Memory, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, at_leader, is_not_done, serve,
-    timeout, unexpected,
+    Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, VolatileState, at_leader, is_not_done,
+    serve, timeout, unexpected,
 };
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_replica::{group::Prospect, scheduler::Proposal};
+use raftdeck_replica::{group::Prediction, scheduler::Proposal};
 use raftdeck_shared::{
     client::Revived,
     wire::{self, call::Request},
@@ -38,7 +38,7 @@ pub(super) struct Process {
     runtime: Runtime,
     peers: Weak<Processes>,
     groups: Arc<[Group]>,
-    memory: Arc<Memory>,
+    volatile_state: Arc<VolatileState>,
     pub(super) users: KnownUsers,
 }
 
@@ -60,7 +60,7 @@ impl Processes {
                 runtime: runtime.clone(),
                 peers: Arc::downgrade(self),
                 groups: GroupId::all(nodes.groups.len()).map(|id| Group::new(runtime.clone(), node, id)).collect(),
-                memory: Arc::default(),
+                volatile_state: Arc::default(),
                 users: KnownUsers::default(),
             });
             process.users.publish(first.machine());
@@ -117,11 +117,11 @@ impl Process {
         Ok(timeout(self, time, attempts).await.ok_or_else(silent)??)
     }
 
-    async fn prospect(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<Prospect, Status> {
+    async fn prediction(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<Prediction, Status> {
         let group = self.group(group)?;
         group.must_lead()?;
         self.users.review(caller)?;
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let unix_ms = self.unix_ms();
         group.query(move |replica| replica.predict(claim.into_call(), unix_ms)).await
     }
@@ -160,8 +160,8 @@ impl Host for Process {
         Ok(&self.groups[group.position()])
     }
 
-    fn memory(&self) -> &Memory {
-        &self.memory
+    fn volatile_state(&self) -> &VolatileState {
+        &self.volatile_state
     }
 
     fn now(&self) -> Duration {
@@ -214,9 +214,9 @@ impl Host for Process {
         caller: &Caller,
         call: &Request,
         timeout: Duration,
-    ) -> Result<Prospect, PeerError> {
+    ) -> Result<Prediction, PeerError> {
         let Request::Claim(claim) = call else { unreachable!("the algorithms predict only claims") };
-        let work = |leader: Process| leader.prospect(group, caller.clone(), proposal_of(claim));
+        let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(claim));
         at_leader(self, group, timeout, work(self.clone()), |left| self.forward(group, left, work)).await
     }
 
@@ -228,8 +228,8 @@ impl Host for Process {
         request: wire::AwaitJobsRequest,
     ) -> Result<bool, PeerError> {
         let claim = request.claim.unwrap_or_default();
-        let work = |leader: Process| leader.prospect(group, caller.clone(), proposal_of(&claim));
-        Ok(self.forward(group, OTHER_GROUP_MAX, work).await? == Prospect::Ready)
+        let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(&claim));
+        Ok(self.forward(group, OTHER_GROUP_MAX, work).await? == Prediction::Ready)
     }
 
     async fn retry_unindexed(&self, _: &Caller, _: &[JobId]) -> Result<Revived, Status> {

@@ -19,7 +19,7 @@ pub(super) struct World {
     pub(super) silence: Option<(GroupId, u64)>,
     /// Nodes crash, pause and are cut off, and requests and replies are late or lost.
     pub(super) has_faults: bool,
-    /// The first law that a task has seen broken.
+    /// The first invariant that a task has seen broken.
     pub(super) violation: Option<Violation>,
     pub(super) reached: Vec<&'static str>,
     /// The node with a fault, and until when.

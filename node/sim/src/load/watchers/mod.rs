@@ -1,10 +1,10 @@
 //! Clients that write and watch keys while faults happen. Every tenth seed has them.
 //!
 //! The watchers use the [`Watches`] of the real node, with a small buffer and small batches. They read at their own pace, and
-//! resume on another node when theirs crashes. `laws` judges each response by `truth`, a model that reads the committed log.
+//! resume on another node when theirs crashes. `invariants` judges each response by `truth`, a model that reads the committed log.
 //! That also judges every reply, and what each node shows of the keys. `writes` draws the operations.
 
-mod laws;
+mod invariants;
 mod truth;
 mod writes;
 
@@ -15,7 +15,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
-use self::{laws::Received, truth::Truth, writes::draw_span};
+use self::{invariants::Received, truth::Truth, writes::draw_span};
 use crate::{cluster::Cluster, violation::Violation};
 
 const WATCHERS: usize = 8;

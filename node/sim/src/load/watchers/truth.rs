@@ -80,7 +80,7 @@ impl Truth {
         Ok(())
     }
 
-    /// The law: a node shows the keys as they were at its revision, also between the pieces of the next one.
+    /// The invariant: a node shows the keys as they were at its revision, also between the pieces of the next one.
     pub(super) fn check_atomic(&self, keys: &Keys, add_value: impl Fn(&mut KeyValue) -> bool) -> Result<(), Violation> {
         let (revision, mut found) = (keys.revision(), keys.find(Span::prefix("")).keys);
         if !found.iter_mut().all(add_value) {

@@ -48,7 +48,7 @@ impl PeerRequest for ReadTree {
     type Reply = Vec<Branch>;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let queues = Queues::of(caller);
         group.read_jobs(move |jobs, _| tree(jobs, &queues, self.job, self.depth)).await
     }
@@ -64,7 +64,7 @@ impl PeerRequest for ReadChildren {
     type Reply = Vec<u64>;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let queues = Queues::of(caller);
         group.read_jobs(move |jobs, _| shown(jobs.children(self.0), &queues)).await
     }

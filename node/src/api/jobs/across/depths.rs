@@ -23,7 +23,7 @@ impl PeerRequest for ReadDepths {
     type Reply = Vec<QueueDepth>;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let own = caller.and_then(|caller| caller.queues().cloned());
         group.read_jobs(move |jobs, _| of_group(jobs, &self.0, own.as_ref())).await
     }

@@ -11,7 +11,7 @@ use raftdeck_jobs::{Op, SessionId};
 use raftdeck_machine::SessionOwner;
 use raftdeck_protocol::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::Prospect;
+use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     client::{SESSION_HEADER, parts},
     groups::{GROUPS_HEADER, GroupSet, Scope},
@@ -187,15 +187,18 @@ impl FanOut {
         let asks = groups
             .iter()
             .map(|group| self.forwarder.predict(group, caller, request, self.forwarder.limit(EVENT_STEP_MAX)));
-        let prospects = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
-        if let Some((group, _)) = prospects.iter().find(|(_, prospect)| matches!(prospect, Ok(Prospect::Refused))) {
+        let predictions = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
+        if let Some((group, _)) =
+            predictions.iter().find(|(_, prediction)| matches!(prediction, Ok(Prediction::Refused)))
+        {
             self.forwarder.send(*group, request.clone(), caller).await?;
         }
-        let up: GroupSet = prospects.iter().filter(|(_, prospect)| prospect.is_ok()).map(|(group, _)| *group).collect();
+        let up: GroupSet =
+            predictions.iter().filter(|(_, prediction)| prediction.is_ok()).map(|(group, _)| *group).collect();
         if up.iter().next().is_none() {
-            return Err(prospects
+            return Err(predictions
                 .into_iter()
-                .find_map(|(_, prospect)| prospect.err())
+                .find_map(|(_, prediction)| prediction.err())
                 .expect("no scope is empty")
                 .into());
         }
@@ -241,11 +244,12 @@ impl FanOut {
         let asks = groups.iter().map(|group| async move {
             self.forwarder.predict(group, caller, &part(group), self.forwarder.limit(LEADER_MAX)).await
         });
-        let prospects: Vec<Prospect> = join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
-        let is_begun = prospects.contains(&Prospect::Done);
+        let predictions: Vec<Prediction> =
+            join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
+        let is_begun = predictions.contains(&Prediction::Done);
         let mut outcomes = Vec::new();
         // The group that would refuse says why.
-        for (group, _) in groups.iter().zip(prospects).filter(|(_, prospect)| *prospect == Prospect::Refused) {
+        for (group, _) in groups.iter().zip(predictions).filter(|(_, prediction)| *prediction == Prediction::Refused) {
             outcomes.push((group, self.forwarder.send(group, part(group), caller).await));
             if outcomes.iter().any(|(_, outcome)| outcome.is_err()) {
                 return Err(all_done(outcomes, is_begun).expect_err("one has failed"));

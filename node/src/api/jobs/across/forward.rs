@@ -88,15 +88,15 @@ impl Forwarder {
             }
             let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
             let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-            let within = self.limit(LEADER_MAX);
+            let timeout = self.limit(LEADER_MAX);
             let place = if wait_ms > 0 { self.peers.place_to_wait() } else { None };
             let outcome = if wait_ms == 0 || place.is_some() {
                 let lane = place.as_ref().map_or(&self.peers.client, |place| place.client);
-                self.aimed(lane, group, Some(caller)).forward_call(&request, (within, grace), is_not_done).await
+                self.aimed(lane, group, Some(caller)).forward_call(&request, (timeout, grace), is_not_done).await
             } else {
                 let client = self.client_of(group, Some(caller), true);
                 let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
-                let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, within, grace)).await;
+                let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, timeout, grace)).await;
                 answer.map(|answer| match answer.outcome {
                     Some(Outcome::Failure(failure)) => Err(calls::status(failure)),
                     outcome => outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
@@ -150,16 +150,16 @@ impl Forwarder {
     pub(super) async fn read(
         &self,
         request: &wire::ForwardRequest,
-        within: Duration,
+        timeout: Duration,
         wait: Duration,
     ) -> Result<Bytes, Status> {
         let group = GroupId(request.group);
         let place = if wait.is_zero() { self.peers.place_to_read() } else { self.peers.place_to_wait() };
         let reply = match place {
             Some(place) if request.message.len() <= STREAMED_BYTES_MAX => {
-                self.aimed(place.client, group, None).forward_read(request, within, wait).await
+                self.aimed(place.client, group, None).forward_read(request, timeout, wait).await
             }
-            _ => Box::pin(self.client_of(group, None, !wait.is_zero()).forward_alone(request, within, wait)).await,
+            _ => Box::pin(self.client_of(group, None, !wait.is_zero()).forward_alone(request, timeout, wait)).await,
         };
         reply.map_err(|error| not_done_in(group, error))
     }

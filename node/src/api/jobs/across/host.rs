@@ -7,9 +7,9 @@ use futures_util::future::BoxFuture;
 use raftdeck_access::audit::Outcome;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Name};
-use raftdeck_protocol::{Host, Kind, LocalGroup as _, Memory, PeerError, PeerRequest, ask, at_leader};
+use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::Prospect;
+use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     client::Revived,
     operations::OperationRequest as _,
@@ -48,8 +48,8 @@ impl Host for Forwarder {
         Ok(self.router.group(group)?)
     }
 
-    fn memory(&self) -> &Memory {
-        &self.peers.memory
+    fn volatile_state(&self) -> &VolatileState {
+        &self.peers.volatile_state
     }
 
     fn now(&self) -> Duration {
@@ -99,7 +99,7 @@ impl Host for Forwarder {
         caller: &Caller,
         call: &Request,
         timeout: Duration,
-    ) -> Result<Prospect, PeerError> {
+    ) -> Result<Prediction, PeerError> {
         let here = async { Box::pin(self.leader_here(group)?.predict(call.clone(), caller)).await };
         let there = |left| async move {
             let call = wire::Call { number: 0, group: group.0, request: Some(call.clone()) };

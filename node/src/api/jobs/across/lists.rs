@@ -197,12 +197,12 @@ impl FanOut {
     async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let forwarder = &self.forwarder;
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
-        let is_silent = request.skip_unavailable && forwarder.memory().silent_since(group).is_some();
+        let is_silent = request.skip_unavailable && forwarder.volatile_state().silent_since(group).is_some();
         let timeout = forwarder.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
         let client = forwarder.client_of(group, Some(caller), false);
         let reply = client.forward::<ListReply>(Method::List, &request, timeout, forwarder.limit(LEADER_MAX)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
-        forwarder.memory().set_silent(group, reply.as_ref().is_err_and(is_not_done), forwarder.now());
+        forwarder.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), forwarder.now());
         match reply? {
             reply if reply.next_before_ms.is_none() && !request.query.is_empty() => Err(older_leader(group)),
             reply => Ok(reply),

@@ -54,7 +54,7 @@ impl PeerRequest for Receive {
         if parcel.to(host.group_count() as u64) != Some(group.id().0) {
             return Err(misaddressed());
         }
-        group.confirm(0).await?;
+        group.read_barrier(0).await?;
         let mut left = Some(parcel);
         while let Some(parcel) = left {
             let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;

@@ -1,6 +1,6 @@
 //! `kill`: a process ends in the middle of whatever it does.
 //!
-//! Law: it reports success only when the process is gone: the node no longer answers, or answers from a new process.
+//! Invariant: it reports success only when the process is gone: the node no longer answers, or answers from a new process.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// A killed process is gone within this time, or it was not killed.
-const GONE_WITHIN: Duration = Duration::from_secs(3);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Kill {
@@ -74,13 +74,13 @@ impl LivePreview for Kill {
 /// Both ways check all names before they kill a node.
 impl Kill {
     fn by_signal(&self, target: &Target) -> Result<Outcome, Failure> {
-        let folder = target.local("kill --hard")?;
-        let mut nodes = self.nodes.iter().map(|name| folder.node(name)).collect::<Result<Vec<_>, _>>()?;
+        let directory = target.local("kill --hard")?;
+        let mut nodes = self.nodes.iter().map(|name| directory.node(name)).collect::<Result<Vec<_>, _>>()?;
         nodes.order_by_key(|node| node.id);
         nodes.dedup_by_key(|node| node.id);
         let outcomes = nodes.into_iter().map(|node| {
-            let pid = folder.kill(&node.name)?;
-            audit::record(folder, node, "kill --hard", &target.caller);
+            let pid = directory.kill(&node.name)?;
+            audit::record(directory, node, "kill --hard", &target.caller);
             Ok(killed(&node.name, pid))
         });
         Ok(Outcome::of_each(outcomes.collect()))
@@ -112,13 +112,13 @@ pub async fn kill(target: &Target, row: &Row) -> Result<u32, String> {
     {
         return Err(format!("{name}: {}", one_node::why(&status)));
     }
-    poll::until(GONE_WITHIN, async || {
-        let is_gone = match one_node::status(&target.credentials, api, one_node::STATUS_WITHIN).await {
+    poll::until(EXIT_TIMEOUT, async || {
+        let is_gone = match one_node::status(&target.credentials, api, one_node::STATUS_TIMEOUT).await {
             Ok(now) => now.boot_id != before.boot_id,
             // A stopped process does not answer either: only a refused connection shows that it is gone.
             Err(status) => status.code() != Code::DeadlineExceeded,
         };
-        let (pid, waited) = (before.pid, GONE_WITHIN.as_millis());
+        let (pid, waited) = (before.pid, EXIT_TIMEOUT.as_millis());
         Ok(match is_gone {
             true => Seen::Done(pid),
             false => Seen::NotYet(format!("{name}: pid {pid} has not ended {waited} ms after the kill")),

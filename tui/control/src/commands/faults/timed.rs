@@ -1,6 +1,6 @@
 //! What all faults have in common: they are set at nodes, last for a time, and may cost the cluster its quorum.
 //!
-//! Laws:
+//! Invariants:
 //! - if one node would refuse, or cannot be reached, no fault is set at all;
 //! - a preview assumes the worst of each fault, new or active: a link that loses all messages, flaps, or is too slow for an election
 //!   is cut, and a disk that stalls for an election timeout is a node that is down.

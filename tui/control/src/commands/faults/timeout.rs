@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A node that is frozen for longer does not learn of it.
-const WITHIN: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Timeout {
@@ -56,7 +56,7 @@ impl Execute for Timeout {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let cluster = Cluster::gather(target).await?;
-        timed::set(target, &cluster, self.faults(&cluster)?, WITHIN).await?;
+        timed::set(target, &cluster, self.faults(&cluster)?, TIMEOUT).await?;
         let text = format!("election timeout expires now: {}", self.nodes.join(", "));
         Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
     }
@@ -70,7 +70,7 @@ impl LivePreview for Timeout {
             Some(_) => "The other nodes refuse their votes while they hear the leader.",
             None => "The first node to get the votes of a majority becomes the leader.",
         };
-        let preview = timed::preview(cluster, question, &self.faults(cluster)?, WITHIN)?;
+        let preview = timed::preview(cluster, question, &self.faults(cluster)?, TIMEOUT)?;
         Ok(Preview { note: note.into(), undo: "none".into(), ..preview })
     }
 }

@@ -13,7 +13,7 @@ use super::{
     selection::{self, Selection},
 };
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
         preview::{Bound, BoundPreview, Preview},
@@ -62,7 +62,7 @@ impl BoundPreview for Cancel {
 }
 
 async fn cancel(client: &Client, id: u64) -> Result<Outcome, String> {
-    let reply = client.cancel(JobId(id), CALL_WITHIN).await.map_err(|error| job_error(id, &error))?;
+    let reply = client.cancel(JobId(id), CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
     let state = job_state(reply.state);
     let text = match state == JobState::Running.as_str() {
         true => format!("job {id} is running: its worker is asked to stop"),

@@ -9,7 +9,7 @@ use super::{
     selection::{self, Selection},
 };
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::{
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
         preview::{Bound, BoundPreview, Preview},
@@ -110,7 +110,7 @@ impl BoundPreview for Terminate {
 
 async fn run(change: BulkAction, jobs: &Selection, target: &Target) -> Result<Outcome, Failure> {
     let client = &target.client_of_caller()?;
-    let call = |id| client.call(ChangeJobRequest { id, change: change.to_string(), session: None }, CALL_WITHIN);
+    let call = |id| client.call(ChangeJobRequest { id, change: change.to_string(), session: None }, CALL_TIMEOUT);
     let by_id = async |id| {
         let reply = call(id).await.map_err(|error| job_error(id, &error))?;
         let state = job_state(reply.state);

@@ -12,7 +12,7 @@ use raftdeck_types::ordered::Collect as _;
 
 use super::selection::{self, Found, Selection};
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::execute::Outcome,
     failure::Failure,
     text,
@@ -95,7 +95,7 @@ async fn list(client: &Client, query: &Query) -> Result<Vec<Job>, Failure> {
     };
     let mut jobs = Vec::new();
     loop {
-        let page = client.list(request.clone(), CALL_WITHIN).await?;
+        let page = client.list(request.clone(), CALL_TIMEOUT).await?;
         jobs.extend(page.jobs);
         if !page.more {
             return Ok(jobs);

@@ -5,7 +5,7 @@ use raftdeck_shared::wire::EventRequest;
 use serde_json::json;
 
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         cluster::Cluster,
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
@@ -28,7 +28,7 @@ impl Execute for Event {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let request = EventRequest { name: self.name.clone(), session: None };
-        let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
+        let reply = target.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
         let json = json!({ "event": self.name, "waiting": reply.waiting, "index": reply.index });
         Ok(Outcome::new(&json, format!("event {}: {} waited for it", self.name, count_jobs(reply.waiting))))
     }

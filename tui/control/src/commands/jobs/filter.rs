@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 
 use crate::{
     caller::Caller,
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::execute::Outcome,
     failure::Failure,
-    progress::Progress,
+    progress::ProgressLine,
     text::{count_jobs, job_state, ms, values},
 };
 
@@ -94,17 +94,17 @@ impl JobFilter {
 
 /// Searches or counts to the end, and shows how far that is. The reply names the groups that it had to leave out.
 pub async fn search(client: &Client, request: ListRequest, caller: &Caller) -> Result<ListReply, Failure> {
-    let progress = Progress::new(caller);
+    let progress = ProgressLine::new(caller);
     let show = |so_far: &ListReply| {
         progress.show(|| describe_search(so_far));
         ControlFlow::Continue(())
     };
-    let reply = client.search(ListRequest { skip_unavailable: true, ..request.clone() }, CALL_WITHIN, show).await?;
+    let reply = client.search(ListRequest { skip_unavailable: true, ..request.clone() }, CALL_TIMEOUT, show).await?;
     if reply.unavailable_groups.is_empty() || !caller.is_command_line() {
         return Ok(reply);
     }
     // A group may only be electing its leader, for which the command line waits.
-    Ok(client.search(request, CALL_WITHIN, show).await.unwrap_or(reply))
+    Ok(client.search(request, CALL_TIMEOUT, show).await.unwrap_or(reply))
 }
 
 /// `searching: 3 found in 400000 jobs`

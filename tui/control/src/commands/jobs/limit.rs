@@ -5,7 +5,7 @@ use raftdeck_shared::wire::{QueueLimits, Rate, SetLimitsRequest};
 use serde_json::json;
 
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         condition::Condition,
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
@@ -112,7 +112,7 @@ impl Execute for Limit {
         let now = describe_limits(&limits);
         let request = SetLimitsRequest { limits: Some(limits), session: None };
         self.condition.check(&format!("the limits of queue {}", self.queue), of_queue(&reader, &self.queue)).await?;
-        let reply = reader.client.call(request, CALL_WITHIN).await?;
+        let reply = reader.client.call(request, CALL_TIMEOUT).await?;
         let json = json!({ "queue": self.queue, "changed": reply.changed, "index": reply.index });
         let what = match (reply.changed, self.none) {
             (false, true) => "has no limits".to_owned(),

@@ -9,7 +9,7 @@ use raftdeck_shared::{
 use serde_json::json;
 
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         cluster::Cluster,
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
@@ -68,7 +68,7 @@ impl Execute for Pause {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         check(&self.queue, &Cluster::gather(target).await?)?;
-        let reply = target.client_of_caller()?.pause_queue(&self.queue, CALL_WITHIN).await?;
+        let reply = target.client_of_caller()?.pause_queue(&self.queue, CALL_TIMEOUT).await?;
         let what = if reply.changed { "paused; running jobs finish" } else { "is already paused" };
         Ok(outcome(&self.queue, true, reply, what))
     }
@@ -96,7 +96,7 @@ impl Execute for Resume {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let reply = target.client_of_caller()?.resume_queue(&self.queue, CALL_WITHIN).await?;
+        let reply = target.client_of_caller()?.resume_queue(&self.queue, CALL_TIMEOUT).await?;
         Ok(outcome(&self.queue, false, reply, if reply.changed { "resumed" } else { "is not paused" }))
     }
 }

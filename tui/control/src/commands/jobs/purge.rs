@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::selection::{self, Found, Selection};
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
         preview::{Bound, BoundPreview, Preview},
@@ -53,7 +53,7 @@ impl Execute for Purge {
                 Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. } | ClientError::Unknown(_)),
                 Some(plain),
             ) => {
-                let reply = client.call(plain.clone(), CALL_WITHIN).await?;
+                let reply = client.call(plain.clone(), CALL_TIMEOUT).await?;
                 Ok(Outcome::new(&to_json(&plain, reply.before_ms, reply.index), "purged all jobs that match".into()))
             }
             (Err(error), _) => Err(error.into()),
@@ -109,7 +109,7 @@ async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     let found = selection::look_up(client, &ids).await?;
     let absent =
         Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent)).map(|(id, _)| *id));
-    let unfinished = client.call(DeleteRequest { ids: ids.clone(), session: None }, CALL_WITHIN).await?.unfinished;
+    let unfinished = client.call(DeleteRequest { ids: ids.clone(), session: None }, CALL_TIMEOUT).await?.unfinished;
     let failed =
         (!unfinished.is_empty()).then(|| format!("{} not finished: nothing to purge", selection::name(&unfinished)));
     let purged = ids.len().saturating_sub(unfinished.len() + absent.len());

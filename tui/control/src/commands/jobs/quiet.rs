@@ -5,7 +5,7 @@ use raftdeck_shared::wire::QuietRequest;
 use serde_json::json;
 
 use crate::{
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
         preview::{Bound, BoundPreview, Preview},
@@ -35,7 +35,7 @@ impl Execute for Quiet {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let request = QuietRequest { worker: self.worker.clone(), quiet: !self.off, session: None };
-        let reply = target.client_of_caller()?.call(request, CALL_WITHIN).await?;
+        let reply = target.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
         let json = json!({ "worker": self.worker, "quiet": reply.quiet, "index": reply.index });
         Ok(Outcome::new(&json, format!("worker {} gets {}", self.worker, self.gets())))
     }
@@ -47,7 +47,7 @@ impl BoundPreview for Quiet {
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let workers = context.target()?.client_of_caller()?.workers(CALL_WITHIN).await?.workers;
+        let workers = context.target()?.client_of_caller()?.workers(CALL_TIMEOUT).await?.workers;
         let now = match workers.iter().find(|worker| worker.name == self.worker) {
             Some(worker) => {
                 format!("it runs {}, and gets {}", worker.running, if worker.quiet { "no new jobs" } else { "jobs" })

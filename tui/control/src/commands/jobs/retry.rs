@@ -14,7 +14,7 @@ use super::{
     selection::{self, Selection},
 };
 use crate::{
-    cluster::{CALL_WITHIN, Target},
+    cluster::{CALL_TIMEOUT, Target},
     commands::{
         execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
         preview::{Bound, BoundPreview, Preview},
@@ -76,9 +76,9 @@ impl Retry {
     async fn call(&self, client: &Client, id: u64) -> Result<(RetryReply, Revived), ClientError> {
         let request = RetryRequest { id, force: self.force, ..Default::default() };
         if self.dependents {
-            return client.retry_with_dependents(request, CALL_WITHIN).await;
+            return client.retry_with_dependents(request, CALL_TIMEOUT).await;
         }
-        Ok((client.call(request, CALL_WITHIN).await?, Revived::default()))
+        Ok((client.call(request, CALL_TIMEOUT).await?, Revived::default()))
     }
 
     async fn one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
@@ -129,7 +129,7 @@ impl Retry {
     /// Says how long the rate makes the retry take, if that is a second or more.
     async fn tell_duration(&self, request: &BulkRequest, client: &Client, target: &Target) {
         let counting = ListRequest { query: request.query.clone(), skip_unavailable: true, ..Default::default() };
-        let jobs = client.summarize(counting, CALL_WITHIN).await.map_or(0, |summary| summary.jobs);
+        let jobs = client.summarize(counting, CALL_TIMEOUT).await.map_or(0, |summary| summary.jobs);
         if let seconds @ 1.. = jobs / u64::from(self.rate) {
             let duration = format_duration(Duration::from_secs(seconds));
             target.caller.tell(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));

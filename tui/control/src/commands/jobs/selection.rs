@@ -16,14 +16,14 @@ use tonic::Code;
 use super::filter::{self, JobFilter};
 use crate::{
     caller::Caller,
-    cluster::CALL_WITHIN,
+    cluster::CALL_TIMEOUT,
     commands::{
         execute::{Context, Outcome},
         preview::Preview,
         verb::DRY_RUN,
     },
     failure::Failure,
-    progress::Progress,
+    progress::ProgressLine,
     text::{count, count_jobs, job_state, ms, span_ms},
 };
 
@@ -92,9 +92,9 @@ impl Selection {
         let summary = reply.summary.unwrap_or_default();
         let now = match summary.groups.first() {
             None => "no job matches".to_owned(),
-            Some(most) => match summary.jobs_beyond(1) {
-                0 => format!("{} {}", most.jobs, filter::describe_group(most)),
-                others => format!("{} {}, and {others} more", most.jobs, filter::describe_group(most)),
+            Some(maximum) => match summary.jobs_beyond(1) {
+                0 => format!("{} {}", maximum.jobs, filter::describe_group(maximum)),
+                others => format!("{} {}, and {others} more", maximum.jobs, filter::describe_group(maximum)),
             },
         };
         let question = format!("{} {} with {query}?", verb(action), count_jobs(summary.jobs));
@@ -125,10 +125,10 @@ impl Selection {
         caller: &Caller,
     ) -> Result<(BulkReply, String), ClientError> {
         let started = Instant::now();
-        let progress = Progress::new(caller);
+        let progress = ProgressLine::new(caller);
         let show =
             |so_far: &BulkReply| progress.count(&format!("jobs {}", action.participle()), so_far.done, self.counted);
-        let reply = client.bulk(request, CALL_WITHIN, show).await?;
+        let reply = client.bulk(request, CALL_TIMEOUT, show).await?;
         let mut text =
             format!("{} {} in {}", action.participle(), count_jobs(reply.done), span_ms(ms(started.elapsed())));
         if let changed @ 1.. = reply.skipped.saturating_sub(reply.refused) {
@@ -179,7 +179,7 @@ pub(super) enum Found {
 }
 
 pub(super) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<Found>, ClientError> {
-    let get = async |id: &u64| match client.get(JobId(*id), 0, CALL_WITHIN).await.map(|reply| reply.job) {
+    let get = async |id: &u64| match client.get(JobId(*id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
         Ok(Some(job)) => {
             Ok(Found::Job(Box::new(Job { payload: Default::default(), result: Default::default(), ..job })))
         }

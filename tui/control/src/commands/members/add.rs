@@ -4,7 +4,7 @@
 //! a learner, and the leader makes it a voter when it has caught up: the command waits for that. With several groups, it stays a
 //! learner of group 1, and the command waits until the controller has moved replicas to it.
 //!
-//! Laws: a failure before the node was added leaves nothing behind; a later one leaves it running, and the same command
+//! Invariants: a failure before the node was added leaves nothing behind; a later one leaves it running, and the same command
 //! continues from there.
 
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     cluster::{
-        CALL_WITHIN, Target, View, address,
+        CALL_TIMEOUT, Target, View, address,
         members::{begin, name, role, until},
         one_node, placing,
         poll::Seen,
@@ -38,12 +38,12 @@ use crate::{
         preview::{LivePreview, Preview},
     },
     failure::Failure,
-    launch::{Folder, Started, ports},
+    launch::{ClusterDirectory, Started, ports},
     text::{count, duration, format_duration, ms},
 };
 
 /// A new node that gets no replica within this time is a spare one.
-const FIRST_MOVE_WITHIN: Duration = Duration::from_secs(5);
+const FIRST_MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Add {
@@ -78,21 +78,21 @@ impl Execute for Add {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        if self.api.is_none() && target.folder.is_none() {
+        if self.api.is_none() && target.directory.is_none() {
             return Err(Failure::Usage(NOT_LOCAL.into()));
         }
         let client = target.client_of_caller()?;
-        let members = client.members(CALL_WITHIN).await?;
+        let members = client.members(CALL_TIMEOUT).await?;
         let view = View::gather(target).await;
         let has_groups = !view.groups().is_empty();
         if has_groups && self.learner {
             return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
         }
         if members.members.iter().all(|member| name(member) != self.node) {
-            retention::check(&client, MemberChange::Add, CALL_WITHIN).await?;
+            retention::check(&client, MemberChange::Add, CALL_TIMEOUT).await?;
         }
-        let own = match &target.folder {
-            Some(folder) if self.api.is_none() => Some(OwnNode::start(folder, self, &members, &view).await?),
+        let own = match &target.directory {
+            Some(directory) if self.api.is_none() => Some(OwnNode::start(directory, self, &members, &view).await?),
             _ => None,
         };
         let mut request = match &own {
@@ -115,7 +115,7 @@ impl Execute for Add {
         let how =
             replicas.map_or_else(|| format!("as {role}"), |replicas| format!("with {}", count(replicas, "replica")));
         let took_ms = ms(start.elapsed());
-        let pid = own.and_then(|own| own.folder.process(&own.node)).map(|process| process.pid);
+        let pid = own.and_then(|own| own.directory.process(&own.node)).map(|process| process.pid);
         let process = pid.map_or_else(String::new, |pid| format!(", pid {pid}"));
         let text = format!("{name} added {how} in {took_ms} ms (api {api}, peer {peer}{process})");
         let mut json = json!({
@@ -209,7 +209,7 @@ impl Add {
 
 /// A node that runs in the folder of the cluster.
 struct OwnNode {
-    folder: Folder,
+    directory: ClusterDirectory,
     node: NodeEntry,
     /// It was not in the cluster file before.
     is_new: bool,
@@ -219,26 +219,31 @@ struct OwnNode {
 
 impl OwnNode {
     /// Writes the node into the cluster file unless it is there, starts it unless it runs, and waits until it answers.
-    async fn start(folder: &Folder, add: &Add, members: &MembersReply, view: &View) -> Result<OwnNode, Failure> {
-        let known = folder.file.node(&add.node);
+    async fn start(
+        directory: &ClusterDirectory,
+        add: &Add,
+        members: &MembersReply,
+        view: &View,
+    ) -> Result<OwnNode, Failure> {
+        let known = directory.file.node(&add.node);
         if let Some(node) = known.filter(|n| !n.joins && members.members.iter().all(|m| m.node != n.id.0)) {
             return Err(format!("{} was removed from the cluster: choose another name", node.name).into());
         }
-        let (folder, node) = match known {
-            Some(node) => (folder.clone(), node.clone()),
-            None => add_to_file(folder, add, members, view)?,
+        let (directory, node) = match known {
+            Some(node) => (directory.clone(), node.clone()),
+            None => add_to_file(directory, add, members, view)?,
         };
-        let mut own = OwnNode { folder, node, is_new: known.is_none(), started: None };
-        ready::adopt(&own.folder, &own.node).await;
-        if own.folder.process(&own.node).is_none() {
+        let mut own = OwnNode { directory, node, is_new: known.is_none(), started: None };
+        ready::adopt(&own.directory, &own.node).await;
+        if own.directory.process(&own.node).is_none() {
             own.started = Some(own.start_process().await.inspect_err(|_| own.undo())?);
         }
         Ok(own)
     }
 
     async fn start_process(&self) -> Result<Started, String> {
-        let started = self.folder.start(&self.node, self.folder.terminal_of_others().as_ref())?;
-        ready::one(&self.folder, &self.node, &started).await?;
+        let started = self.directory.start(&self.node, self.directory.terminal_of_others().as_ref())?;
+        ready::one(&self.directory, &self.node, &started).await?;
         Ok(started)
     }
 
@@ -249,25 +254,30 @@ impl OwnNode {
 
     /// Removes every trace of a new node that did not become a member.
     fn undo(&self) {
-        let OwnNode { folder, node, .. } = self;
+        let OwnNode { directory, node, .. } = self;
         if self.is_new {
-            let _ = folder.stop(&[node]);
-            folder.close_tab(node);
-            folder.forget(node);
-            let _ = folder.change(|file| file.nodes.retain(|n| n.id != node.id));
+            let _ = directory.stop(&[node]);
+            directory.close_tab(node);
+            directory.forget(node);
+            let _ = directory.change(|file| file.nodes.retain(|n| n.id != node.id));
         }
     }
 }
 
 /// Writes a new node into the cluster file, with a free id and free ports.
-fn add_to_file(folder: &Folder, add: &Add, members: &MembersReply, view: &View) -> Result<(Folder, NodeEntry), String> {
+fn add_to_file(
+    directory: &ClusterDirectory,
+    add: &Add,
+    members: &MembersReply,
+    view: &View,
+) -> Result<(ClusterDirectory, NodeEntry), String> {
     let (name, zone) = (add.node.as_str(), add.zone.clone().unwrap_or_default());
-    if folder.was_used(name) {
-        let dir = folder.dir.join(name);
+    if directory.was_used(name) {
+        let dir = directory.dir.join(name);
         return Err(format!("{name} was a node of this cluster before ({}): choose another name", dir.display()));
     }
     let (api, peer) = ports::free(1)?[0];
-    let folder = folder.change(|file| {
+    let directory = directory.change(|file| {
         let mut ids: Vec<u64> =
             file.nodes.iter().map(|n| n.id.0).chain(members.members.iter().map(|m| m.node)).collect();
         // A removed node may still be in the placement table, and the others may still have its address.
@@ -287,8 +297,8 @@ fn add_to_file(folder: &Folder, add: &Add, members: &MembersReply, view: &View) 
             ..NodeEntry::new(id, api, peer)
         });
     })?;
-    let node = folder.node(name)?.clone();
-    Ok((folder, node))
+    let node = directory.node(name)?.clone();
+    Ok((directory, node))
 }
 
 /// Whether a member was added, but has never answered a leader.
@@ -301,7 +311,7 @@ async fn request_join(
     client: &Client,
     members: &MembersReply,
     request: &AddMemberRequest,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<(), ClientError> {
     let is_it = |member: &wire::Member| member.node == request.node;
     let is_mistyped =
@@ -321,7 +331,7 @@ async fn request_join(
         Some(_) if is_begun(members) => return Ok(()),
         Some(_) | None => {
             let add = async |left| client.add_member(request.clone(), left).await;
-            return begin(client, within, is_begun, add).await;
+            return begin(client, timeout, is_begun, add).await;
         }
     };
     Err(ClientError::Refused { code: Code::AlreadyExists, message })
@@ -332,14 +342,14 @@ async fn joined(
     client: &Client,
     request: &AddMemberRequest,
     own: Option<&OwnNode>,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<&'static str, Failure> {
-    let (name, after) = (&request.name, format_duration(within));
-    until(client, within, |members| {
-        if let Some(OwnNode { folder, node, started: Some(started), .. }) = own
+    let (name, after) = (&request.name, format_duration(timeout));
+    until(client, timeout, |members| {
+        if let Some(OwnNode { directory, node, started: Some(started), .. }) = own
             && !started.process.is_alive()
         {
-            return Err(folder.end_reason(node, started).into());
+            return Err(directory.end_reason(node, started).into());
         }
         let Some(member) = members.members.iter().find(|m| m.node == request.node) else {
             return Ok(Seen::NotYet(format!("{name} is not a member after {after}: run the command again")));
@@ -369,12 +379,12 @@ async fn joined(
 }
 
 /// Waits until the controller has moved replicas to a new node, and returns their number.
-async fn filled(target: &Target, node: NodeId, within: Duration) -> Result<usize, Failure> {
+async fn filled(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
     let start = Instant::now();
-    placing::until(target, 0, within, |view| {
+    placing::until(target, 0, timeout, |view| {
         let moves = view.groups().iter().filter(|group| group.moving.is_some()).count();
         Ok(match drain::replicas(view, node) {
-            replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_WITHIN.min(within)) => {
+            replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {
                 Seen::Done(replicas)
             }
             replicas => {

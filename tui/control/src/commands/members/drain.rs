@@ -94,9 +94,9 @@ pub(super) fn check_spare(view: &View, node: NodeId) -> Result<(), String> {
 }
 
 /// Drains a node, and waits until it has no replicas.
-pub(super) async fn empty(target: &Target, node: NodeId, within: Duration) -> Result<(), Failure> {
+pub(super) async fn empty(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
     let index = placing::change(target, Change::Drain(node.0)).await?;
-    placing::until(target, index, within, |view| match (replicas(view, node), view.name_of(node.0)) {
+    placing::until(target, index, timeout, |view| match (replicas(view, node), view.name_of(node.0)) {
         (0, _) => Ok(Seen::Done(())),
         (_, name) if !view.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),
         (left, name) => Ok(Seen::NotYet(format!("{name} still has {}", count(left, "replica")))),

@@ -3,7 +3,7 @@
 //! A leader that removes itself hands over when its removal is committed. If the node runs in a folder of this machine, its
 //! process is then stopped and it leaves the cluster file. Its data stays. With several groups, the node is drained first.
 //!
-//! Laws:
+//! Invariants:
 //! - nothing is begun that would leave the cluster without a quorum, unless forced;
 //! - a node is stopped only when it is removed: until then the others may need its vote;
 //! - the last voter cannot be removed.
@@ -39,7 +39,7 @@ use crate::{
         preview::{LivePreview, Preview},
     },
     failure::Failure,
-    launch::{Folder, Stopped},
+    launch::{ClusterDirectory, Stopped},
     text::{count, duration, format_duration, ms},
 };
 
@@ -65,7 +65,7 @@ impl Execute for Remove {
         let client = target.client_of_caller()?;
         let view = View::gather(target).await.reached()?;
         let before = members::ask(&view, &client, &self.node, self.within).await?;
-        let own = target.folder.as_ref().and_then(|folder| Some((folder, folder.file.node(&self.node)?)));
+        let own = target.directory.as_ref().and_then(|directory| Some((directory, directory.file.node(&self.node)?)));
         let mut unreplaced = 0;
         let (id, node, took_ms) = match (find(&before, &self.node), own) {
             (Ok(member), _) => {
@@ -85,7 +85,7 @@ impl Execute for Remove {
             (Err(why), None) => return Err(why.into()),
         };
         let (pid, data) = match own.filter(|(_, node)| node.id.0 == id) {
-            Some((folder, node)) => (clean_up(folder, node).await?, Some(folder.dir.join(&node.name))),
+            Some((directory, node)) => (clean_up(directory, node).await?, Some(directory.dir.join(&node.name))),
             None => (None, None),
         };
         let stopped = pid.map_or_else(String::new, |pid| format!("; pid {pid} stopped"));
@@ -199,14 +199,14 @@ async fn check(target: &Target, members: &MembersReply, member: &Member) -> Resu
 }
 
 /// Stops the process of a removed node, removes it from the cluster file, and returns its pid if it ran.
-async fn clean_up(folder: &Folder, node: &NodeEntry) -> Result<Option<u32>, Failure> {
-    ready::adopt(folder, node).await;
-    let stopped = match folder.stop(&[node])[..] {
+async fn clean_up(directory: &ClusterDirectory, node: &NodeEntry) -> Result<Option<u32>, Failure> {
+    ready::adopt(directory, node).await;
+    let stopped = match directory.stop(&[node])[..] {
         [Stopped::Ended { pid } | Stopped::Killed { pid }] => Some(pid),
         _ => None,
     };
-    folder.close_tab(node);
-    folder.change(|file| {
+    directory.close_tab(node);
+    directory.change(|file| {
         file.nodes.retain(|n| n.id != node.id);
         // A node that missed the change must not take the rest of the file for the first members.
         file.nodes.iter_mut().for_each(|n| n.joins = true);

@@ -1,6 +1,6 @@
 //! `restart`: stops a local node if it runs, and starts it in the same place; or all nodes, one after the other.
 //!
-//! Law: a rolling restart takes no quorum away from a group of three or more voters. [`next_restart`] decides its order.
+//! Invariant: a rolling restart takes no quorum away from a group of three or more voters. [`next_restart`] decides its order.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -29,7 +29,7 @@ use crate::{
         preview::{LivePreview, Preview},
     },
     failure::Failure,
-    launch::{Folder, binary},
+    launch::{ClusterDirectory, binary},
     text::{count, duration, format_duration},
 };
 
@@ -67,11 +67,11 @@ impl Execute for Restart {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let folder = target.local("restart")?;
-        let Some(name) = &self.node else { return rolling(target, folder, self.within).await };
-        let node = folder.node(name)?;
-        let needing = groups_that_need(target, folder, node).await;
-        let (name, pid) = (&node.name, restart(target, folder, node).await?);
+        let directory = target.local("restart")?;
+        let Some(name) = &self.node else { return rolling(target, directory, self.within).await };
+        let node = directory.node(name)?;
+        let needing = groups_that_need(target, directory, node).await;
+        let (name, pid) = (&node.name, restart(target, directory, node).await?);
         let mut text = format!("{name} restarted (pid {pid})");
         if needing > 0 {
             text += &format!("\n{} had no quorum while {name} was down", count(needing, "group"));
@@ -115,36 +115,36 @@ fn is_in_use(cluster: &Cluster, name: &str) -> Result<bool, String> {
 }
 
 /// Returns the new pid.
-async fn restart(target: &Target, folder: &Folder, node: &NodeEntry) -> Result<u32, Failure> {
-    ready::adopt(folder, node).await;
-    let _notice = folder.tell_if_jobs_take_long(target.caller.clone());
-    let started = folder.restart_node(&node.name)?;
-    crate::launch::audit::record(folder, node, "restart", &target.caller);
-    ready::one(folder, node, &started).await?;
+async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry) -> Result<u32, Failure> {
+    ready::adopt(directory, node).await;
+    let _notice = directory.tell_if_jobs_take_long(target.caller.clone());
+    let started = directory.restart_node(&node.name)?;
+    crate::launch::audit::record(directory, node, "restart", &target.caller);
+    ready::one(directory, node, &started).await?;
     Ok(started.process.pid)
 }
 
 /// Counts the groups whose quorum ends with the process of a node.
-async fn groups_that_need(target: &Target, folder: &Folder, node: &NodeEntry) -> usize {
-    if folder.process(node).is_none() {
+async fn groups_that_need(target: &Target, directory: &ClusterDirectory, node: &NodeEntry) -> usize {
+    if directory.process(node).is_none() {
         return 0;
     }
     let groups = View::gather(target).await.listing_groups().groups();
     groups.iter().filter(|group| group.network.needs(node.id)).count()
 }
 
-async fn rolling(target: &Target, folder: &Folder, within: Duration) -> Result<Outcome, Failure> {
+async fn rolling(target: &Target, directory: &ClusterDirectory, timeout: Duration) -> Result<Outcome, Failure> {
     binary::find()?;
-    join_all(folder.file.nodes.iter().map(|node| ready::adopt(folder, node))).await;
+    join_all(directory.file.nodes.iter().map(|node| ready::adopt(directory, node))).await;
     let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
     let failed = loop {
-        let done = match next(target, folder, &restarted, within).await {
+        let done = match next(target, directory, &restarted, timeout).await {
             Ok(Some(node)) => {
                 let left =
-                    folder.file.nodes.iter().filter(|other| other.id != node.id && !restarted.contains(&other.id));
+                    directory.file.nodes.iter().filter(|other| other.id != node.id && !restarted.contains(&other.id));
                 let left = String::from_iter(left.map(|other| format!(", then {}", other.name)));
                 target.caller.begin_step(format!("restarting {}{left}", node.name));
-                restart(target, folder, node).await.map(|pid| (node, pid))
+                restart(target, directory, node).await.map(|pid| (node, pid))
             }
             Ok(None) => break None,
             Err(why) => Err(why),
@@ -165,15 +165,15 @@ async fn rolling(target: &Target, folder: &Folder, within: Duration) -> Result<O
 /// Waits until a node can be restarted. Returns none when all were restarted and have caught up.
 async fn next<'a>(
     target: &Target,
-    folder: &'a Folder,
+    directory: &'a ClusterDirectory,
     restarted: &Nodes,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
-    let own = || folder.file.nodes.iter();
+    let own = || directory.file.nodes.iter();
     let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect_set();
     let mut commits = BTreeMap::new();
-    poll::until(within, async || {
-        let down = own().filter(|node| folder.process(node).is_none()).map(|node| node.id).collect_set();
+    poll::until(timeout, async || {
+        let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect_set();
         let view = View::gather(target).await.listing_groups();
         let groups: Vec<Readiness> = view.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
         if groups.is_empty() && left.is_disjoint(&down) {
@@ -188,7 +188,7 @@ async fn next<'a>(
                     view.name_of(node.0)
                 )))
             }
-            RestartStep::Restart(node) => Ok(Seen::Done(folder.file.by_id(node))),
+            RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
             // The console has promised its user that no quorum ends.
             RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
@@ -196,10 +196,10 @@ async fn next<'a>(
             }
             RestartStep::Interrupt(obstacle) => {
                 target.caller.tell(&format!("warning: {}", describe(&view, obstacle)));
-                Ok(Seen::Done(folder.file.by_id(obstacle.node)))
+                Ok(Seen::Done(directory.file.by_id(obstacle.node)))
             }
             RestartStep::Wait(obstacle) => {
-                Ok(Seen::NotYet(format!("{}; waited {}", describe(&view, obstacle), format_duration(within))))
+                Ok(Seen::NotYet(format!("{}; waited {}", describe(&view, obstacle), format_duration(timeout))))
             }
         }
     })
@@ -221,7 +221,7 @@ fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -
         let follows = own.is_some_and(|own| {
             own.in_touch && own.term == group.term && commit.is_some_and(|commit| own.commit >= commit)
         });
-        follows && !is_frozen(status) && !group.missing.contains(&node) && !group.network.refilling.contains(&node)
+        follows && !is_frozen(status) && !group.missing.contains(&node) && !group.network.resyncing.contains(&node)
     });
     let mut wanted = group.replicas.clone();
     if let Some((from, to)) = group.moving {

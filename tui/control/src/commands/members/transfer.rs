@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::{
     cluster::{
-        CALL_WITHIN, InGroup, Target, View,
+        CALL_TIMEOUT, InGroup, Target, View,
         members::{self, find, name},
         placing,
         poll::Seen,
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The leader of one of several groups pauses for some seconds between two transfers.
-const PLACED_WITHIN: Duration = Duration::from_secs(30);
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const NOTE: &str = "Submits wait for a moment, until the new leader is elected. Nothing is lost.";
 
@@ -52,7 +52,7 @@ impl Execute for Transfer {
             return place_leader(target, &view, self.group.id(), &self.node).await;
         }
         let client = target.client_of_caller()?;
-        let members = members::ask(&view, &client, &self.node, CALL_WITHIN).await?;
+        let members = members::ask(&view, &client, &self.node, CALL_TIMEOUT).await?;
         let member = find(&members, &self.node)?;
         let node = name(member);
         if member.node == members.leader {
@@ -63,7 +63,7 @@ impl Execute for Transfer {
         }
         let from = members.members.iter().find(|m| m.node == members.leader).map(name);
         let start = Instant::now();
-        let reply = client.transfer_leadership(member.node, CALL_WITHIN).await?;
+        let reply = client.transfer_leadership(member.node, CALL_TIMEOUT).await?;
         let (term, took_ms) = (reply.term, ms(start.elapsed()));
         let json = json!({ "node": node, "from": from, "term": term, "took_ms": took_ms });
         Ok(Outcome::new(&json, format!("{node} is the leader in term {term} ({took_ms} ms)")))
@@ -112,7 +112,7 @@ async fn place_leader(target: &Target, view: &View, id: GroupId, wanted: &str) -
         return Err(format!("{node} cannot lead group {group}: its replica is down, cut off or damaged").into());
     }
     let index = placing::change(target, Change::Leader(LeaderMove { group, to: to.0 })).await?;
-    let term = placing::until(target, index, PLACED_WITHIN, |view| match &view.groups()[id.position()] {
+    let term = placing::until(target, index, PLACEMENT_TIMEOUT, |view| match &view.groups()[id.position()] {
         row if row.wanted_leader != Some(to) => Err(format!(
             "the controller undid the transfer: with {node} leading group {group}, the leaders are not balanced"
         )

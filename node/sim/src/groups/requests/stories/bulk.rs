@@ -51,7 +51,7 @@ async fn count(client: &Client, queues: &[String]) -> AsOf {
     for queue in queues {
         let group = client.group_of(queue);
         let applied = move |host: Process| async move {
-            host.group(group)?.confirm(0).await?;
+            host.group(group)?.read_barrier(0).await?;
             host.group(group)?.read_jobs(|_, applied| applied).await
         };
         as_of.applied.insert(group, client.at_leader(group, applied).await);

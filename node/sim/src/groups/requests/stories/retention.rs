@@ -87,7 +87,7 @@ async fn let_delete(client: &Client) {
 }
 
 /// Checks which of these jobs each node has in its state databases.
-async fn expect(client: &Client, jobs: &[JobId], kept: &[JobId], law: &'static str) -> Result<(), Violation> {
+async fn expect(client: &Client, jobs: &[JobId], kept: &[JobId], invariant: &'static str) -> Result<(), Violation> {
     let jobs = jobs.to_vec();
     let kept = kept.iter().copied().collect_set();
     let compare = move |world: &mut World| {
@@ -95,7 +95,7 @@ async fn expect(client: &Client, jobs: &[JobId], kept: &[JobId], law: &'static s
             let is_stored =
                 |job: &JobId| matches!(world.group(GroupId(job.group())).stored_job(node, *job), Ok(Some(_)));
             let stored = jobs.iter().copied().filter(is_stored).collect_set();
-            check(stored == kept, law, format_args!("{node} has {stored:?}, expected {kept:?}"))?;
+            check(stored == kept, invariant, format_args!("{node} has {stored:?}, expected {kept:?}"))?;
         }
         Ok(())
     };

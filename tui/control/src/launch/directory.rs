@@ -11,7 +11,7 @@
 //! DIR/n1/launched        the pid, as a shell in that tab wrote it
 //! ```
 //!
-//! Laws:
+//! Invariants:
 //! - The folder is the only memory between two calls.
 //! - A running node is never started again, and only the very process that was started gets a signal.
 //! - The cluster file is written as a whole or not at all, by one call at a time. `add` and `remove` write it again, without
@@ -54,19 +54,19 @@ const LOG_DATABASE: &str = "log.db";
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 /// A node that was asked to stop is killed when its jobs have had their time, and this one has passed, too.
-const STOP_WITHIN: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A killed process has ended within this time.
-const KILL_WITHIN: Duration = Duration::from_secs(2);
+const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a node has ended is in this much of the end of its log.
 const LAST_ERROR_BYTES: u64 = 256 << 10;
 
 /// A folder with its cluster file. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Folder {
+pub struct ClusterDirectory {
     pub dir: PathBuf,
     /// The cluster file as it was when the folder was opened.
     pub file: ClusterFile,
@@ -100,8 +100,8 @@ pub fn new_file(addresses: Vec<Pair>) -> ClusterFile {
     ClusterFile { cluster_id: new_cluster_id(), nodes: nodes.collect(), ..ClusterFile::default() }
 }
 
-impl Folder {
-    pub fn open(dir: &Path) -> Result<Folder, String> {
+impl ClusterDirectory {
+    pub fn open(dir: &Path) -> Result<ClusterDirectory, String> {
         let path = dir.join(CLUSTER_FILE);
         if !path.exists() {
             return Err(format!("{} does not exist: no cluster was started in this folder", path.display()));
@@ -109,7 +109,7 @@ impl Folder {
         let file = ClusterFile::load(&path).map_err(|e| e.to_string())?;
         let dir = dir.canonicalize().map_err(|e| format!("{}: {e}", dir.display()))?;
         let credentials = credentials(&file, &path);
-        Ok(Folder { dir, file, credentials })
+        Ok(ClusterDirectory { dir, file, credentials })
     }
 
     pub fn exists(dir: &Path) -> bool {
@@ -117,33 +117,33 @@ impl Folder {
     }
 
     /// Creates the folder of a new cluster.
-    pub fn create(dir: &Path, file: &ClusterFile) -> Result<Folder, String> {
+    pub fn create(dir: &Path, file: &ClusterFile) -> Result<ClusterDirectory, String> {
         fs::create_dir_all(dir).map_err(|e| cannot_write(dir, &e))?;
         write(dir, file)?;
-        Folder::open(dir)
+        ClusterDirectory::open(dir)
     }
 
     /// Returns a folder that was not created, to plan its start. No node can be started in it.
-    pub fn planned(dir: &Path, file: ClusterFile) -> Result<Folder, String> {
+    pub fn planned(dir: &Path, file: ClusterFile) -> Result<ClusterDirectory, String> {
         let dir = std::path::absolute(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
-        Ok(Folder { dir, file, credentials: Credentials::None })
+        Ok(ClusterDirectory { dir, file, credentials: Credentials::None })
     }
 
     /// Changes the cluster file on disk, which may be newer than this value.
-    pub fn change(&self, change: impl FnOnce(&mut ClusterFile)) -> Result<Folder, String> {
+    pub fn change(&self, change: impl FnOnce(&mut ClusterFile)) -> Result<ClusterDirectory, String> {
         let lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
         let _held = lock.map_err(|e| format!("cannot lock {}: {e}", self.dir.display()))?;
-        let mut file = Folder::open(&self.dir)?.file;
+        let mut file = ClusterDirectory::open(&self.dir)?.file;
         change(&mut file);
         write(&self.dir, &file)?;
-        Folder::open(&self.dir)
+        ClusterDirectory::open(&self.dir)
     }
 
     /// Makes the certificates that are missing, and replaces those that expire soon.
-    pub fn with_certificates(self) -> Result<Folder, String> {
+    pub fn with_certificates(self) -> Result<ClusterDirectory, String> {
         let Some(tls) = &self.file.tls else { return Ok(self) };
         certificates::complete(&tls.folder(&self.dir.join(CLUSTER_FILE)), &self.file)?;
-        Folder::open(&self.dir)
+        ClusterDirectory::open(&self.dir)
     }
 
     /// Whether a node had or has this name. Its name and data are not given to another node.
@@ -216,7 +216,7 @@ impl Folder {
 
     /// Starts a node that does not run: in its tab if it has one, else in this terminal, else in the background.
     ///
-    /// If it ends right after its start, [`Folder::end_reason`] returns the reason.
+    /// If it ends right after its start, [`ClusterDirectory::end_reason`] returns the reason.
     pub fn start(&self, node: &NodeEntry, terminal: Option<&Terminal>) -> Result<Started, String> {
         let name = &node.name;
         if let Some(process) = self.process(node) {
@@ -337,7 +337,7 @@ impl Folder {
         notice
     }
 
-    /// As [`Folder::stop`], but running jobs are given back at once.
+    /// As [`ClusterDirectory::stop`], but running jobs are given back at once.
     pub fn stop_now(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
         self.stop_with(nodes, Duration::ZERO)
     }
@@ -345,7 +345,7 @@ impl Folder {
     fn stop_with(&self, nodes: &[&NodeEntry], drain: Duration) -> Vec<Stopped> {
         let running: Vec<Option<Process>> = nodes.iter().map(|node| self.process(node)).collect();
         let mut ask_at = Instant::now() + drain.max(ASK_AGAIN_AFTER);
-        let deadline = ask_at + self.file.timing.stretch(STOP_WITHIN);
+        let deadline = ask_at + self.file.timing.stretch(STOP_TIMEOUT);
         running.iter().flatten().for_each(Process::terminate);
         while ask_at < deadline && !running.iter().flatten().all(|process| process.ended_by(ask_at)) {
             running.iter().flatten().for_each(Process::terminate);
@@ -356,7 +356,7 @@ impl Folder {
             let (pid, has_ended) = (process.pid, process.ended_by(deadline));
             if !has_ended {
                 process.kill();
-                let _ = process.ended_by(Instant::now() + KILL_WITHIN);
+                let _ = process.ended_by(Instant::now() + KILL_TIMEOUT);
             }
             let _ = fs::remove_file(self.home(node).join("pid"));
             if has_ended { Stopped::Ended { pid } } else { Stopped::Killed { pid } }
@@ -377,10 +377,10 @@ impl Folder {
         let node = self.node(name)?;
         let process = self.process(node).ok_or_else(|| format!("{} is not running", node.name))?;
         process.kill();
-        if process.ended_by(Instant::now() + KILL_WITHIN) {
+        if process.ended_by(Instant::now() + KILL_TIMEOUT) {
             return Ok(process.pid);
         }
-        Err(format!("{}: pid {} has not ended {} ms after SIGKILL", node.name, process.pid, KILL_WITHIN.as_millis()))
+        Err(format!("{}: pid {} has not ended {} ms after SIGKILL", node.name, process.pid, KILL_TIMEOUT.as_millis()))
     }
 
     /// Returns why a started node has ended, as its log says.
@@ -430,50 +430,50 @@ mod tests {
     use super::*;
     use crate::launch::ports;
 
-    fn folder() -> (tempfile::TempDir, Folder) {
+    fn directory() -> (tempfile::TempDir, ClusterDirectory) {
         let dir = tempfile::tempdir().unwrap();
         let file = new_file(ports::free(2).unwrap());
-        let folder = Folder::create(&dir.path().join("d"), &file).unwrap();
-        (dir, folder)
+        let directory = ClusterDirectory::create(&dir.path().join("d"), &file).unwrap();
+        (dir, directory)
     }
 
     #[test]
-    fn a_created_folder_is_opened_and_finds_nodes_by_name() {
-        let (dir, folder) = folder();
-        assert_eq!(Folder::open(&dir.path().join("d")).unwrap().file, folder.file);
-        assert_eq!(folder.node("n9").unwrap_err(), "no node \"n9\": the cluster has n1, n2");
-        let error = Folder::open(&dir.path().join("e")).unwrap_err();
+    fn a_created_directory_is_opened_and_finds_nodes_by_name() {
+        let (dir, directory) = directory();
+        assert_eq!(ClusterDirectory::open(&dir.path().join("d")).unwrap().file, directory.file);
+        assert_eq!(directory.node("n9").unwrap_err(), "no node \"n9\": the cluster has n1, n2");
+        let error = ClusterDirectory::open(&dir.path().join("e")).unwrap_err();
         assert!(error.ends_with("e/cluster.toml does not exist: no cluster was started in this folder"), "{error}");
     }
 
     #[test]
     fn a_node_that_is_not_running_cannot_be_stopped_or_killed() {
-        let (_dir, folder) = folder();
-        let n1 = folder.node("n1").unwrap();
-        assert_eq!(folder.stop(&[n1]), [Stopped::NotRunning]);
-        assert_eq!(folder.kill("n1").unwrap_err(), "n1 is not running");
-        folder.adopt(n1, std::process::id());
-        assert_eq!(folder.process(n1), None, "the process of this test is not a node");
-        let pid_file = folder.home(n1).join("pid");
-        fs::create_dir_all(folder.home(n1)).unwrap();
+        let (_dir, directory) = directory();
+        let n1 = directory.node("n1").unwrap();
+        assert_eq!(directory.stop(&[n1]), [Stopped::NotRunning]);
+        assert_eq!(directory.kill("n1").unwrap_err(), "n1 is not running");
+        directory.adopt(n1, std::process::id());
+        assert_eq!(directory.process(n1), None, "the process of this test is not a node");
+        let pid_file = directory.home(n1).join("pid");
+        fs::create_dir_all(directory.home(n1)).unwrap();
         let own = Process::of(std::process::id()).unwrap();
         fs::write(&pid_file, format!("{own}\n")).unwrap();
-        assert_eq!(folder.process(n1), Some(own));
+        assert_eq!(directory.process(n1), Some(own));
         fs::write(pid_file, format!("{} 1\n", std::process::id())).unwrap();
-        assert_eq!(folder.process(n1), None);
-        assert_eq!(folder.stop(&[n1]), [Stopped::NotRunning]);
+        assert_eq!(directory.process(n1), None);
+        assert_eq!(directory.stop(&[n1]), [Stopped::NotRunning]);
     }
 
     #[test]
     fn the_error_of_a_failed_start_is_its_last_error_line() {
-        let (_dir, folder) = folder();
-        let n1 = folder.node("n1").unwrap();
-        fs::create_dir_all(folder.home(n1)).unwrap();
-        fs::write(folder.log(n1), "error: of old\n").unwrap();
-        assert!(folder.last_error(n1, 14).starts_with("ended at its start and logged nothing"));
-        fs::write(folder.log(n1), "error: of old\nstarting\nerror: port taken\nbye\n").unwrap();
-        assert_eq!(folder.last_error(n1, 14), "port taken");
-        fs::write(folder.log(n1), "error: of old\nstarting\npanic\n").unwrap();
-        assert_eq!(folder.last_error(n1, 14), "panic");
+        let (_dir, directory) = directory();
+        let n1 = directory.node("n1").unwrap();
+        fs::create_dir_all(directory.home(n1)).unwrap();
+        fs::write(directory.log(n1), "error: of old\n").unwrap();
+        assert!(directory.last_error(n1, 14).starts_with("ended at its start and logged nothing"));
+        fs::write(directory.log(n1), "error: of old\nstarting\nerror: port taken\nbye\n").unwrap();
+        assert_eq!(directory.last_error(n1, 14), "port taken");
+        fs::write(directory.log(n1), "error: of old\nstarting\npanic\n").unwrap();
+        assert_eq!(directory.last_error(n1, 14), "panic");
     }
 }

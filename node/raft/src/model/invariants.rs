@@ -1,4 +1,4 @@
-//! The laws that hold in every state, and the history that they need.
+//! The invariants that hold in every state, and the history that they need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use super::{
 };
 use crate::{Body, Entry, EntryKind, Envelope, Index, Log, Membership, NodeId, RoleKind, StorageId, Term};
 
-/// A law, named by what breaks it.
+/// An invariant, named by what breaks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Law {
+pub(super) enum Invariant {
     /// Two leaders in one term (paper 5.2).
     OneLeader,
     /// Two logs have the same entry at one index and differ before it (paper 5.3).
@@ -35,7 +35,7 @@ pub(super) enum Law {
     Assertion,
 }
 
-/// What has happened so far, as far as the laws need it.
+/// What has happened so far, as far as the invariants need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     bootstrap: Membership,
@@ -47,7 +47,7 @@ pub(super) struct History {
     reads: BTreeMap<(NodeId, u64), Index>,
     pub(super) read: bool,
     pub(super) transferred: bool,
-    pub(super) refilled: bool,
+    pub(super) resynced: bool,
 }
 
 impl History {
@@ -65,25 +65,25 @@ impl History {
         self.reads.retain(|(at, _), _| *at != node);
     }
 
-    /// Adds what a node has just done, and returns a law that it breaks.
-    pub(super) fn observe(&mut self, host: &Host, effects: &Effects) -> Option<Law> {
+    /// Adds what a node has just done, and returns an invariant that it breaks.
+    pub(super) fn observe(&mut self, host: &Host, effects: &Effects) -> Option<Invariant> {
         let id = host.raft.id();
         self.transferred |= effects.transferred;
-        self.refilled |= effects.refilled;
+        self.resynced |= effects.resynced;
         if effects.unsupported {
-            return Some(Law::Durable);
+            return Some(Invariant::Durable);
         }
         if effects.refused {
-            return Some(Law::Refused);
+            return Some(Invariant::Refused);
         }
         if effects.sent.iter().any(|envelope| !self.is_only_vote(envelope)) {
-            return Some(Law::VoteOnce);
+            return Some(Invariant::VoteOnce);
         }
         for entry in &effects.committed {
             let place = usize::try_from(entry.index.0 - 1).expect("a small index");
             match self.committed.get(place) {
                 Some((_, known)) if known == entry => {}
-                Some(_) => return Some(Law::StateMachine),
+                Some(_) => return Some(Invariant::StateMachine),
                 None => self.committed.push((host.raft.term(), entry.clone())),
             }
         }
@@ -92,13 +92,13 @@ impl History {
             if let Ok(index) = outcome {
                 self.read = true;
                 if *index < floor {
-                    return Some(Law::Read);
+                    return Some(Invariant::Read);
                 }
             }
         }
         let leads = host.raft.role() == RoleKind::Leader;
         if leads && *self.leaders.entry(host.raft.term()).or_insert(id) != id {
-            return Some(Law::OneLeader);
+            return Some(Invariant::OneLeader);
         }
         None
     }
@@ -112,20 +112,24 @@ impl History {
         *self.votes.entry((envelope.from, envelope.storage, term)).or_insert(candidate) == candidate
     }
 
-    /// Checks the laws that compare nodes.
-    pub(super) fn compare<'a>(&self, changed: &Host, hosts: &(impl Iterator<Item = &'a Host> + Clone)) -> Option<Law> {
+    /// Checks the invariants that compare nodes.
+    pub(super) fn compare<'a>(
+        &self,
+        changed: &Host,
+        hosts: &(impl Iterator<Item = &'a Host> + Clone),
+    ) -> Option<Invariant> {
         let log = changed.raft.log();
         if hosts.clone().any(|other| !match_up(log, other.raft.log())) {
-            return Some(Law::LogMatching);
+            return Some(Invariant::LogMatching);
         }
         for leader in hosts.clone().filter(|h| h.raft.role() == RoleKind::Leader) {
             let mut before = self.committed.iter().filter(|(term, _)| *term < leader.raft.term());
             if !before.all(|(_, entry)| has(leader.raft.log(), entry)) {
-                return Some(Law::LeaderCompleteness);
+                return Some(Invariant::LeaderCompleteness);
             }
         }
         if !shared_majorities(log) {
-            return Some(Law::Majorities);
+            return Some(Invariant::Majorities);
         }
         let voters = self.voters();
         let is_safe = |entry: &Entry| {
@@ -137,7 +141,7 @@ impl History {
             let damaged = broken.filter(|h| !h.disk.holds(entry)).count();
             on_disk > 0 && on_disk + damaged > voters.len() / 2
         };
-        (!self.committed.iter().all(|(_, entry)| is_safe(entry))).then_some(Law::Lost)
+        (!self.committed.iter().all(|(_, entry)| is_safe(entry))).then_some(Invariant::Lost)
     }
 
     /// The voters of the latest committed membership.

@@ -23,7 +23,7 @@ use crate::{Figure, busy::EVENTS_PER_S, nodes::Nodes};
 const FRAME: &str = "\x1b[?2026h";
 
 /// Limit for each wait.
-const WITHIN: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time until all nodes are connected and all lists are full.
 const WARM_UP: Duration = Duration::from_secs(4);
@@ -41,16 +41,16 @@ const PRESSES: usize = 50;
 const SIZE: (u16, u16) = (120, 40);
 
 /// The running program and its output.
-struct Program {
+struct Binary {
     child: Child,
     keys: File,
     written: mpsc::Receiver<(Instant, Vec<u8>)>,
     started: Instant,
 }
 
-impl Program {
+impl Binary {
     /// Opens the console in a new terminal.
-    fn open(arguments: &[String]) -> Program {
+    fn open(arguments: &[String]) -> Binary {
         let controller = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
         grantpt(&controller).and_then(|()| unlockpt(&controller)).expect("a terminal that can be opened");
         let size = Winsize { ws_col: SIZE.0, ws_row: SIZE.1, ws_xpixel: 0, ws_ypixel: 0 };
@@ -69,11 +69,11 @@ impl Program {
         let (output, written) = mpsc::channel();
         let keys = File::from(controller.try_clone().expect("one more handle"));
         thread::spawn(move || read(controller, &output));
-        Program { child, keys, written, started }
+        Binary { child, keys, written, started }
     }
 
-    fn on(nodes: &Nodes) -> Program {
-        Program::open(&["--connect".into(), nodes.apis.join(",")])
+    fn on(nodes: &Nodes) -> Binary {
+        Binary::open(&["--connect".into(), nodes.apis.join(",")])
     }
 
     /// Waits until the program has written a text, and returns the time.
@@ -81,12 +81,12 @@ impl Program {
         let start = Instant::now();
         let mut seen = Vec::new();
         loop {
-            let (at, bytes) = self.written.recv_timeout(WITHIN).unwrap_or_else(|_| panic!("waited for {text:?}"));
+            let (at, bytes) = self.written.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("waited for {text:?}"));
             seen.extend(bytes);
             if seen.windows(text.len()).any(|part| part == text.as_bytes()) {
                 return at;
             }
-            assert!(start.elapsed() < WITHIN, "waited for {text:?}: {}", String::from_utf8_lossy(&seen));
+            assert!(start.elapsed() < TIMEOUT, "waited for {text:?}: {}", String::from_utf8_lossy(&seen));
         }
     }
 
@@ -129,7 +129,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for Binary {
     fn drop(&mut self) {
         let _ = self.keys.write_all(b"\x03");
         let end = Instant::now() + Duration::from_secs(2);
@@ -176,9 +176,9 @@ pub(crate) fn start() -> Vec<Figure> {
     drop(closed);
     let first_frame = |ports: &str| {
         let starts = (0..STARTS).map(|_| {
-            let mut program = Program::open(&["--connect".into(), ports.into()]);
-            let started = program.started;
-            (program.until(FRAME) - started).as_secs_f64() * 1e3
+            let mut binary = Binary::open(&["--connect".into(), ports.into()]);
+            let started = binary.started;
+            (binary.until(FRAME) - started).as_secs_f64() * 1e3
         });
         quantile(starts.collect(), 0.5)
     };
@@ -215,20 +215,20 @@ pub(crate) fn picture() -> Vec<Figure> {
     ]
 }
 
-/// Returns [`Program::load`] for five nodes that `up` has started with these options.
+/// Returns [`Binary::load`] for five nodes that `up` has started with these options.
 fn load_with_real_nodes(options: &[&str]) -> (f64, f64) {
-    let program = Path::new(env!("CARGO_BIN_EXE_raftdeck"));
-    assert!(program.with_file_name("raftdeck-node").exists(), "cargo build --release --workspace comes before this");
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let dir = folder.path().display().to_string();
+    let binary = Path::new(env!("CARGO_BIN_EXE_raftdeck"));
+    assert!(binary.with_file_name("raftdeck-node").exists(), "cargo build --release --workspace comes before this");
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    let dir = directory.path().display().to_string();
     let call = |arguments: &[&str]| {
-        let mut command = Command::new(program);
+        let mut command = Command::new(binary);
         command.args(arguments).args(["--dir", &dir]).env_remove("TMUX").stdin(Stdio::null());
         let output = command.output().expect("the program can be called");
         assert!(output.status.success(), "{arguments:?}: {output:?}");
     };
     call(&[&["up", "--nodes", "5", "--bg"], options].concat());
-    let mut console = Program::open(&["--dir".into(), dir.clone()]);
+    let mut console = Binary::open(&["--dir".into(), dir.clone()]);
     console.until("LIVE");
     console.watch(LATENCIES_EXPIRED);
     let (percent, frames) = console.load();
@@ -244,7 +244,7 @@ pub(crate) fn flood() -> Vec<Figure> {
 
 fn flooded(count: u64, goal: f64) -> Vec<Figure> {
     let nodes = Nodes::start(count, EVENTS_PER_S / count);
-    let mut console = Program::on(&nodes);
+    let mut console = Binary::on(&nodes);
     console.until("LIVE");
     console.watch(WARM_UP);
     let (percent, frames) = console.load();

@@ -18,27 +18,27 @@ const FREE_BYTES_MIN: u64 = 6 << 30;
 const TAIL_LINES: usize = 30;
 
 #[derive(Debug)]
-pub struct TestFolder(TempDir);
+pub struct TestDirectory(TempDir);
 
-impl TestFolder {
+impl TestDirectory {
     /// A folder in memory if there is room, so that no test waits for the flushes of another. A killed process cannot reveal a
     /// missing flush anyway.
     #[must_use]
-    pub fn in_memory() -> TestFolder {
+    pub fn in_memory() -> TestDirectory {
         let is_usable = statvfs(MEMORY).is_ok_and(|memory| {
             let is_restricted = memory.f_flag.intersects(NO_PROGRAMS | StatVfsMountFlags::RDONLY);
             !is_restricted && memory.f_bavail * memory.f_frsize >= FREE_BYTES_MIN
         });
-        if is_usable { TestFolder::below(Path::new(MEMORY)) } else { TestFolder::on_disk() }
+        if is_usable { TestDirectory::below(Path::new(MEMORY)) } else { TestDirectory::on_disk() }
     }
 
     #[must_use]
-    pub fn on_disk() -> TestFolder {
-        TestFolder::below(&env::temp_dir())
+    pub fn on_disk() -> TestDirectory {
+        TestDirectory::below(&env::temp_dir())
     }
 
-    fn below(parent: &Path) -> TestFolder {
-        TestFolder(TempDir::with_prefix_in("rd-test-", parent).expect("a temporary folder"))
+    fn below(parent: &Path) -> TestDirectory {
+        TestDirectory(TempDir::with_prefix_in("rd-test-", parent).expect("a temporary folder"))
     }
 
     #[must_use]
@@ -53,7 +53,7 @@ const NO_PROGRAMS: StatVfsMountFlags = StatVfsMountFlags::NOEXEC;
 #[cfg(not(target_os = "linux"))]
 const NO_PROGRAMS: StatVfsMountFlags = StatVfsMountFlags::empty();
 
-impl Drop for TestFolder {
+impl Drop for TestDirectory {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.disable_cleanup(true);
@@ -63,9 +63,9 @@ impl Drop for TestFolder {
 }
 
 /// The last lines of each log below a folder.
-fn log_tails(folder: &Path) -> String {
+fn log_tails(directory: &Path) -> String {
     let mut paths: Vec<PathBuf> =
-        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     let mut tails = String::new();
     for path in paths.iter().filter(|path| !path.is_symlink()) {
@@ -89,16 +89,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_failed_test_keeps_its_folder_and_shows_its_logs() {
-        let passed = TestFolder::in_memory();
-        let failed = TestFolder::in_memory();
+    fn only_a_failed_test_keeps_its_directory_and_shows_its_logs() {
+        let passed = TestDirectory::in_memory();
+        let failed = TestDirectory::in_memory();
         let removed = passed.path().to_owned();
         let kept = failed.path().to_owned();
         fs::create_dir(kept.join("n1")).unwrap();
         fs::write(kept.join("n1/node.log"), format!("first\n{}", "later\n".repeat(TAIL_LINES))).unwrap();
         drop(passed);
         let test = thread::spawn(move || {
-            let _folder = failed;
+            let _directory = failed;
             panic!("as a test does");
         });
         test.join().unwrap_err();

@@ -1,4 +1,4 @@
-//! The laws of placement. They do not use the controller's code to judge a placement.
+//! The invariants of placement. They do not use the controller's code to judge a placement.
 
 use raftdeck_placement::{Epoch, Group, State, Table};
 use raftdeck_raft::{GroupId, Index, NodeId};

@@ -12,7 +12,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{WITHIN, wait_for, wanted},
+    wait::{TIMEOUT, wait_for, wanted},
 };
 
 /// Size of a payload; a node keeps only few such entries in its log.
@@ -54,7 +54,7 @@ async fn until(cluster: &Cluster, node: usize, what: &str, condition: impl Fn(&N
 /// Waits until a node has caught up with the leader, and asserts that both have the same state at the same index.
 async fn equal(cluster: &Cluster, leader: usize, node: usize) {
     let goal = cluster.status(leader).await.unwrap().applied;
-    let (there, here) = wait_for("the leader and the node at the same index", WITHIN, async || {
+    let (there, here) = wait_for("the leader and the node at the same index", TIMEOUT, async || {
         let both = (cluster.status(leader).await?, cluster.status(node).await?);
         wanted(both, |(there, here)| there.applied >= goal && here.applied == there.applied && !here.damaged)
     })
@@ -67,7 +67,7 @@ async fn submit(cluster: &Cluster, count: usize, bytes: usize) {
     let payload = raftdeck_test_support::noise(bytes).into();
     let (client, job) = (cluster.client(None), wire::NewJob { handler: "echo".into(), payload, ..Default::default() });
     for _ in 0..count {
-        client.submit(job.clone(), WITHIN).await.unwrap();
+        client.submit(job.clone(), TIMEOUT).await.unwrap();
     }
 }
 
@@ -95,7 +95,7 @@ async fn half_a_snapshot(cluster: &mut Cluster, leader: usize, follower: usize) 
         until(cluster, leader, "compacted beyond the log of the follower", |s| s.first > seen + 1).await;
         cluster.spawn(follower);
         let is_installed = || cluster.log_of(follower).contains("installed a snapshot as of");
-        wait_for("2 MiB of a snapshot", WITHIN, async || wanted(size(), |bytes| *bytes >= 2 << 20 || is_installed()))
+        wait_for("2 MiB of a snapshot", TIMEOUT, async || wanted(size(), |bytes| *bytes >= 2 << 20 || is_installed()))
             .await;
         cut(cluster, leader, follower).await;
         if let Ok(half) = fs::metadata(&incoming)
@@ -154,8 +154,8 @@ async fn corrupt_first_payload(cluster: &mut Cluster) -> usize {
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = 1", []), Ok(1));
     drop(state);
     cluster.spawn(leader);
-    wait_for("that node as the leader", WITHIN, async || {
-        let _ = client.transfer_leadership(leader as u64 + 1, WITHIN).await;
+    wait_for("that node as the leader", TIMEOUT, async || {
+        let _ = client.transfer_leadership(leader as u64 + 1, TIMEOUT).await;
         wanted(cluster.wait_for_leader().await.node, |node| *node == leader as u64 + 1)
     })
     .await;
@@ -190,7 +190,7 @@ async fn the_only_node_runs_the_jobs_beside_a_corrupt_payload() {
     assert!(jobs.iter().all(|job| job.payload == raftdeck_test_support::noise(LARGE)), "another payload");
     assert!(cluster.log_of(0).contains("job 1 cannot run: damaged"), "{}", cluster.log_of(0));
 
-    cluster.client(None).cancel(raftdeck_jobs::JobId(1), WITHIN).await.unwrap();
+    cluster.client(None).cancel(raftdeck_jobs::JobId(1), TIMEOUT).await.unwrap();
     let cancelled = cluster.status(0).await.unwrap().applied;
     submit(&cluster, 8, LARGE).await;
     until(&cluster, 0, "compacted beyond the cancellation", |s| s.first > cancelled).await;
@@ -223,7 +223,7 @@ async fn a_snapshot_that_becomes_corrupt_is_taken_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_its_log_is_refilled_and_one_without_its_mark_is_admitted_again() {
+async fn a_node_without_its_log_is_resynced_and_one_without_its_mark_is_admitted_again() {
     let mut cluster = start(4).await;
     let leader = leader_of(&cluster).await;
     let damaged = (leader + 1) % 3;
@@ -310,7 +310,7 @@ async fn with_old_copy() -> (Cluster, [usize; 3], u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_copy_of_a_directory_does_not_vote_and_is_refilled() {
+async fn an_old_copy_of_a_directory_does_not_vote_and_is_resynced() {
     let (mut cluster, [leader, restored, misled], _) = with_old_copy().await;
     let before = fs::read_to_string(cluster.data(restored).with_extension("id")).unwrap();
     cluster.spawn(restored);

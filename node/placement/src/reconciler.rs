@@ -29,7 +29,7 @@ pub enum Step {
 
 /// Runs beside each replica, and acts while that leads.
 #[derive(Clone, Debug)]
-pub struct Steward {
+pub struct Reconciler {
     group: GroupId,
     /// A follower that was silent for longer is not ready for a vote or the leadership.
     silent_ticks: u64,
@@ -38,20 +38,20 @@ pub struct Steward {
     /// The row that the group followed when this term began.
     inherited: Option<Epoch>,
     /// The followers that have needed a snapshot, until they are ready or silent.
-    refilled: BTreeSet<NodeId>,
+    resynced: BTreeSet<NodeId>,
     /// The commit index at the last step. A follower that has reached it keeps up.
     commit: Index,
 }
 
-impl Steward {
-    pub fn new(group: GroupId, silent_ticks: u64) -> Steward {
-        Steward {
+impl Reconciler {
+    pub fn new(group: GroupId, silent_ticks: u64) -> Reconciler {
+        Reconciler {
             group,
             silent_ticks,
             term: Term(0),
             transfer_after_ms: 0,
             inherited: None,
-            refilled: BTreeSet::new(),
+            resynced: BTreeSet::new(),
             commit: Index(0),
         }
     }
@@ -72,8 +72,9 @@ impl Steward {
             return Some(Step::Follow(row.clone()));
         };
         let silent_ticks = self.silent_ticks;
-        let heard =
-            || raft.followers().filter(|(_, view)| view.heard_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks));
+        let heard = || {
+            raft.followers().filter(|(_, view)| view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks))
+        };
         let ready = heard().filter(|(_, view)| {
             !view.damaged && !view.needs_snapshot && view.matched >= previous_commit.max(raft.log().membership_index())
         });
@@ -85,11 +86,11 @@ impl Steward {
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
         let is_able = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
-        // Only a new row interrupts a refill. The wanted leader may have handed over because it cannot make a snapshot.
-        let refilled = heard()
-            .filter(|(node, view)| view.needs_snapshot || (self.refilled.contains(node) && !ready.contains(node)));
-        self.refilled = refilled.map(|(node, _)| node).collect_set();
-        let stays = !self.refilled.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
+        // Only a new row interrupts a resync. The wanted leader may have handed over because it cannot make a snapshot.
+        let resynced = heard()
+            .filter(|(node, view)| view.needs_snapshot || (self.resynced.contains(node) && !ready.contains(node)));
+        self.resynced = resynced.map(|(node, _)| node).collect_set();
+        let stays = !self.resynced.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {
             Some(&node) if now_ms >= self.transfer_after_ms && !stays => {
                 self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
@@ -194,11 +195,11 @@ mod tests {
         nodes[0].compact(nodes[0].commit());
         run(&mut nodes, 100);
 
-        let (mut steward, mut own) = (Steward::new(GroupId(2), 50), Placement::default());
+        let (mut reconciler, mut own) = (Reconciler::new(GroupId(2), 50), Placement::default());
         let mut step = |epoch, now_ms| {
             let row = Group { replicas: ids.into(), leader: ids[1], moving: None, is_pinned: false, epoch };
             own.apply(&Op::Follow(row.clone())).unwrap();
-            steward.step(&nodes[0], &own, &row, now_ms)
+            reconciler.step(&nodes[0], &own, &row, now_ms)
         };
         assert_eq!([step(Epoch(1), 0), step(Epoch(1), 60_000)], [None, None]);
         assert_eq!(step(Epoch(2), 60_001), Some(Step::Transfer(ids[1])));

@@ -19,7 +19,7 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-use super::{WITHIN, groups::settled};
+use super::{TIMEOUT, groups::settled};
 
 fn json(cluster: &Cluster, line: &str) -> Value {
     cluster.call(&Vec::from_iter(line.split(' ').chain(["--json"]))).json()
@@ -51,7 +51,7 @@ fn lose_disk(cluster: &Cluster, node: &str) {
 
 async fn states(cluster: &Cluster, is_done: impl Fn(&[State]) -> bool) -> Vec<State> {
     cluster
-        .wait_on_statuses("the states of the groups", WITHIN, |statuses| {
+        .wait_on_statuses("the states of the groups", TIMEOUT, |statuses| {
             let states = Vec::from_iter(groups::of(&statuses).iter().map(|group| group.state));
             wanted(states, |states| !states.is_empty() && is_done(states))
         })
@@ -200,7 +200,9 @@ async fn a_recovery_from_older_data_names_the_replica_that_has_more() {
     cluster.run("kill n2 --hard");
     let plan = async |line: &str| {
         let arguments = Vec::from_iter(line.split(' '));
-        wait_for("a plan", WITHIN, async || wanted(cluster.call(&arguments), |output| !output.out.is_empty())).await.out
+        wait_for("a plan", TIMEOUT, async || wanted(cluster.call(&arguments), |output| !output.out.is_empty()))
+            .await
+            .out
     };
     let older = plan("recover n3 --set-aside --group 1").await;
     assert!(older.contains("not used: the log of n3") && older.contains("2 unfinished jobs"), "{older}");
@@ -291,9 +293,9 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
     }
     cluster.run(&format!("restart {node}"));
     let is_aside = |prefix| cluster.path(&node.to_string()).join(format!("{prefix}state.db.damaged")).exists();
-    wait_for("the wrong state to be set aside", WITHIN, async || wanted(is_aside("g2."), |is| *is)).await;
-    let refilled = cluster.node_until(node.0, "a refill", |status| status.groups[1].live_jobs == 2).await;
-    assert_eq!(refilled.storage_id, storage_id);
+    wait_for("the wrong state to be set aside", TIMEOUT, async || wanted(is_aside("g2."), |is| *is)).await;
+    let resynced = cluster.node_until(node.0, "a refill", |status| status.groups[1].live_jobs == 2).await;
+    assert_eq!(resynced.storage_id, storage_id);
     assert_eq!(["", "g2.", "g3."].map(is_aside), [false, true, false]);
     jobs.iter().for_each(|job| has(&cluster, *job, "old"));
 }
@@ -315,8 +317,8 @@ async fn a_volume_gets_its_vote_back_from_the_stand_in() {
         let storage_id = cluster.node_until(3, "its status", |_| true).await.storage_id;
         let client = cluster.client(None);
         for group in GroupId::all(2) {
-            wait_for("n3 to vote with this directory", WITHIN, async || {
-                let reply = client.in_group(group).members(WITHIN).await.map_err(|error| error.to_string())?;
+            wait_for("n3 to vote with this directory", TIMEOUT, async || {
+                let reply = client.in_group(group).members(TIMEOUT).await.map_err(|error| error.to_string())?;
                 wanted(reply, |reply| {
                     reply
                         .members

@@ -11,7 +11,7 @@ use raftdeck_raft::GroupId;
 
 /// Its times are those of [`Host::now`](crate::Host::now).
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct VolatileState {
     /// The groups that did not answer their last request.
     silent: Mutex<BTreeMap<GroupId, Silence>>,
     marked_names: Mutex<Vec<(GroupId, Name)>>,
@@ -23,7 +23,7 @@ struct Silence {
     probed_at: Duration,
 }
 
-impl Memory {
+impl VolatileState {
     fn silent(&self) -> MutexGuard<'_, BTreeMap<GroupId, Silence>> {
         self.silent.lock().expect("no holder panics")
     }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct Backpressure {
     /// The payloads of the jobs that came due or got a signal in the current operation. The same on all replicas.
     of_operation: u64,
     /// The cold jobs that ticks have changed: those that storage has not taken yet, and those that it is writing.
@@ -20,7 +20,7 @@ pub(crate) struct Pace {
     unwritten: u64,
 }
 
-impl Pace {
+impl Backpressure {
     pub(crate) fn begin_operation(&mut self) {
         self.of_operation = 0;
     }
@@ -56,14 +56,14 @@ impl Jobs {
 
     /// Whether the current operation may change another such job.
     pub(crate) fn tick_has_room(&self) -> bool {
-        !self.format.has(Feature::LargeBacklog) || self.pace.of_operation < TICK_BYTES_MAX
+        !self.format.has(Feature::LargeBacklog) || self.backpressure.of_operation < TICK_BYTES_MAX
     }
 
     pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.lacks_notes());
         let job = self.change(id, at, edit);
-        self.pace.of_operation += job.payload_bytes() as u64;
-        self.pace.untaken +=
+        self.backpressure.of_operation += job.payload_bytes() as u64;
+        self.backpressure.untaken +=
             if is_cold { JOB_BYTES.max(job.head_bytes() as u64) + job.payload_bytes() as u64 } else { 0 };
         job
     }

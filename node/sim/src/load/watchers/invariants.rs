@@ -1,6 +1,6 @@
-//! The nine laws of watches.
+//! The nine invariants of watches.
 //!
-//! | law | a watcher receives |
+//! | invariant | a watcher receives |
 //! |---|---|
 //! | ordered | events in the order of their revisions |
 //! | unique | no event twice |
@@ -44,7 +44,7 @@ impl Received {
         for (at, event) in events.iter().enumerate() {
             let (change, earlier) = (&event.change, &events[..at]);
             let is_same = |other: &Event| (other.change.modified, &other.change.key) == (change.modified, &change.key);
-            let law = match due.get(at).filter(|real| is_same(real) && real.change.value == change.value) {
+            let invariant = match due.get(at).filter(|real| is_same(real) && real.change.value == change.value) {
                 _ if !self.wants(event) => "filter",
                 _ if earlier.iter().any(|other| other.change.modified > change.modified) => "ordered",
                 None if self.has_resumed && at == 0 => "resumable",
@@ -56,7 +56,7 @@ impl Received {
                 }
                 Some(_) => continue,
             };
-            return Err(self.broke(law, &format!("expected {:?}, got {event:?}", due.get(at))));
+            return Err(self.broke(invariant, &format!("expected {:?}, got {event:?}", due.get(at))));
         }
         if let Some(missing) = due.get(events.len()).filter(|missing| missing.change.modified == last) {
             return Err(self.broke("atomic", &format!("the response lacks {missing:?}")));
@@ -100,7 +100,7 @@ impl Received {
         !is_skipped && self.interest.span.contains(&event.change.key)
     }
 
-    pub(super) fn broke(&self, law: &'static str, evidence: &str) -> Violation {
-        Violation::Watch { law, revision: self.next, evidence: evidence.into() }
+    pub(super) fn broke(&self, invariant: &'static str, evidence: &str) -> Violation {
+        Violation::Watch { invariant, revision: self.next, evidence: evidence.into() }
     }
 }

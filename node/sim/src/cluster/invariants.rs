@@ -1,4 +1,4 @@
-//! The laws that are checked after every event, with a view of all nodes and of everything that happened before.
+//! The invariants that are checked after every event, with a view of all nodes and of everything that happened before.
 //!
 //! Log matching is cheap to check: for every entry that was ever in a log, [`Checks`] keeps a hash of the whole log up
 //! to it. So each new entry costs one comparison, however many nodes there are.
@@ -17,7 +17,7 @@ use raftdeck_replica::group::{Replica, Ticket};
 use super::forgery::FORGED;
 use crate::violation::Violation;
 
-/// Everything that the laws need to know about the past.
+/// Everything that the invariants need to know about the past.
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
@@ -210,7 +210,7 @@ impl Checks {
             | Observation::Compacted { .. }
             | Observation::SnapshotInstalled { .. }
             | Observation::Damaged { .. }
-            | Observation::Refilled { .. }
+            | Observation::Resynced { .. }
             | Observation::MessageRefused { message: FORGED, .. } => Ok(()),
             Observation::MessageRefused { from, why, .. } => {
                 Err(Violation::RefusedWithoutCause { node, from: *from, why: *why })

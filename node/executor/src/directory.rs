@@ -8,20 +8,20 @@ use std::{
 };
 
 /// A folder that does not exist counts as removed.
-pub(super) fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+pub(super) fn remove(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            make_writable(folder)?;
-            fs::remove_dir_all(folder)
+            make_writable(directory)?;
+            fs::remove_dir_all(directory)
         }
         removed => removed,
     }
 }
 
 /// Symbolic links are not followed.
-fn make_writable(folder: &Path) -> io::Result<()> {
-    let mut paths = vec![folder.to_owned()];
+fn make_writable(directory: &Path) -> io::Result<()> {
+    let mut paths = vec![directory.to_owned()];
     while let Some(path) = paths.pop() {
         if path.symlink_metadata()?.is_dir() {
             fs::set_permissions(&path, Permissions::from_mode(0o700))?;
@@ -36,17 +36,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locked_folders_are_opened_and_the_targets_of_links_are_not() {
+    fn locked_directories_are_opened_and_the_targets_of_links_are_not() {
         let root = tempfile::tempdir().unwrap();
         let [job, cache, outside] = ["job", "job/cache", "outside"].map(|name| root.path().join(name));
         fs::create_dir_all(&cache).unwrap();
         fs::create_dir(&outside).unwrap();
         std::os::unix::fs::symlink(&outside, cache.join("link")).unwrap();
-        for folder in [&cache, &job, &outside] {
-            fs::set_permissions(folder, Permissions::from_mode(0o555)).unwrap();
+        for directory in [&cache, &job, &outside] {
+            fs::set_permissions(directory, Permissions::from_mode(0o555)).unwrap();
         }
         make_writable(&job).unwrap();
-        let modes = [&cache, &outside].map(|folder| folder.metadata().unwrap().permissions().mode() & 0o777);
+        let modes = [&cache, &outside].map(|directory| directory.metadata().unwrap().permissions().mode() & 0o777);
         assert_eq!(modes, [0o700, 0o555]);
         remove(&job).unwrap();
         assert!(!job.exists() && outside.exists());
