@@ -24,7 +24,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{Key, KeyKind, Table, TableKey, Tracked, digest, footprint};
@@ -179,7 +178,7 @@ impl Sessions {
 
     /// Completes a table that has been loaded.
     pub(crate) fn restore(&mut self) {
-        self.by_age = self.table.iter().map(|(id, entry)| (entry.active_ms, *id)).collect_set();
+        self.by_age = self.table.iter().map(|(id, entry)| (entry.active_ms, *id)).collect();
         for (session, entry) in self.table.iter() {
             *self.reply_bytes_of.entry(session.owner()).or_default() += entry.reply_bytes();
             *self.count_of.entry(session.owner()).or_default() += 1;
