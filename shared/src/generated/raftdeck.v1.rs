@@ -3289,7 +3289,7 @@ pub struct ForwardRequest {
     /// in a `ForwardFrame`: the number of its call
     #[prost(uint64, tag = "70")]
     pub call: u64,
-    /// with `METHOD_CALL`: do not execute it, and answer with its `Prospect`
+    /// with `METHOD_CALL`: do not execute it, and answer with its `Prediction`
     #[prost(bool, tag = "71")]
     pub predict: bool,
 }
