@@ -113,6 +113,19 @@ tests:
           - exp_labels: { job: pods, cluster: shop, cause: corrupt, severity: critical, member: n2 }
             exp_annotations: { summary: "n2: corrupt", description: "`raftdeck status` has the remedy." }
 
+  - name: a link is slow only if its node says so
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_network_peer_round_trip_time_seconds_bucket{job="far",instance="n1",to="n2",le="0.4"}', values: 0+60x20 }
+      - { series: 'raftdeck_network_peer_round_trip_time_seconds_bucket{job="far",instance="n1",to="n2",le="+Inf"}', values: 0+60x20 }
+      - { series: 'raftdeck_problem_active{job="far",instance="n1",cause="slow_link",severity="warning",member="n3"}', values: 1x20 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: RaftdeckNetworkIsSlow
+        exp_alerts:
+          - exp_labels: { job: far, instance: n1, cause: slow_link, severity: warning, member: n3, to: n3 }
+            exp_annotations: { summary: The link to n3 is slow }
+
   - name: a node has one alert for lost data, in whichever groups
     interval: 1m
     input_series:

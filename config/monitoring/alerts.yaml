@@ -95,12 +95,14 @@ groups:
           summary: "{{ $labels.instance }}: one write of 100 takes {{ $value | humanizeDuration }}"
           description: Each request waits for the disks of a majority.
 
+      # The nodes judge a round trip by the timing of their cluster.
       - alert: RaftdeckNetworkIsSlow
-        expr: histogram_quantile(0.99, rate(raftdeck_network_peer_round_trip_time_seconds_bucket[5m])) > 0.1
+        expr: >-
+          label_replace(raftdeck_problem_active{cause="slow_link"}, "to", "$1", "member", "(.*)")
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.to }} takes {{ $value | humanizeDuration }} to answer the leader"
+          summary: "The link to {{ $labels.to }} is slow"
 
       # The wait is longer than the window, so that one large file is no trend.
       - alert: RaftdeckDiskWillFill

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_shared::wire::{DiskSpace, Downtime, MB, NodeStatus, Problem, ProblemCause};
+use raftdeck_types::round_trip;
 
 use crate::Kind;
 
@@ -116,12 +117,14 @@ fn slow_disk(sample: &NodeSample) -> Option<Problem> {
 
 fn slow_commits(sample: &NodeSample) -> Option<Problem> {
     let ms = sample.median_commit_ms;
-    (ms >= SLOW_COMMIT_MS).then(|| Kind::SlowCommits.problem(sample.node, format!("commits take {ms} ms")))
+    // A commit may wait for one round trip, and take another.
+    let limit_ms = SLOW_COMMIT_MS.max(2 * round_trip::slow_ms(sample.election_timeout_ms));
+    (ms >= limit_ms).then(|| Kind::SlowCommits.problem(sample.node, format!("commits take {ms} ms")))
 }
 
 fn slow_links(sample: &NodeSample) -> Vec<Problem> {
     // A cluster across regions has raised its timeouts for the latency that it expects.
-    let limit_ms = SLOW_ROUND_TRIP_MS.max(sample.election_timeout_ms / 10);
+    let limit_ms = SLOW_ROUND_TRIP_MS.max(round_trip::slow_ms(sample.election_timeout_ms));
     let measured = &sample.median_round_trips_ms;
     if measured.len() > 1
         && let Some(ms) = measured.values().min().filter(|ms| **ms >= limit_ms)

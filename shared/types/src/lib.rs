@@ -16,6 +16,8 @@ mod queue_name;
 mod raft_ids;
 pub mod random;
 mod role;
+#[doc(hidden)]
+pub mod round_trip;
 pub mod size;
 mod subject;
 pub mod validation;

@@ -28,7 +28,7 @@ use raftdeck_shared::{
     groups::GROUPS_MAX,
     identity::Role,
 };
-use raftdeck_types::ordered::Collect as _;
+use raftdeck_types::{ordered::Collect as _, round_trip};
 use serde_json::json;
 
 use super::cert;
@@ -189,8 +189,8 @@ impl Init {
         }
         let cluster_id = self.name.clone().unwrap_or_else(new_cluster_id);
         check_name("--name", &cluster_id).map_err(Failure::Usage)?;
-        let (default, election_min_ms) = (Timing::default(), 4 * ms(self.round_trip));
-        let election_min_ms = election_min_ms.max(default.election_min_ms);
+        let default = Timing::default();
+        let election_min_ms = round_trip::election_min_ms(ms(self.round_trip)).max(default.election_min_ms);
         let heartbeat_ms = (election_min_ms / 12).max(default.heartbeat_ms);
         let groups = GroupSettings::default();
         let ipv6_hosts = ipv6_only(&self.hosts);

@@ -79,6 +79,20 @@ fn slow_link() {
 }
 
 #[test]
+fn the_distance_that_the_timing_was_made_for_is_no_problem() {
+    for declared_ms in [75, 300, 1_000, 10_000] {
+        let at = |round_trip_ms: u64| NodeSample {
+            election_timeout_ms: raftdeck_types::round_trip::election_min_ms(declared_ms),
+            median_round_trips_ms: [(2, round_trip_ms)].into(),
+            median_commit_ms: 2 * round_trip_ms,
+            ..NodeSample::default()
+        };
+        assert_eq!(of_node(&at(declared_ms * 11 / 10)), [], "{declared_ms} ms");
+        assert!(of_node(&at(declared_ms * 3 / 2)).contains(&Kind::SlowLink), "{declared_ms} ms");
+    }
+}
+
+#[test]
 fn a_leader_whose_links_are_all_slow_is_named_instead_of_its_followers() {
     let sample = NodeSample { node: 1, median_round_trips_ms: [(2, 130), (3, 120)].into(), ..NodeSample::default() };
     assert_eq!(Vec::from_iter(sample.problems().iter().map(|problem| problem.node)), [1]);

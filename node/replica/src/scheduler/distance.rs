@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_raft::{Index, NodeId};
+use raftdeck_types::round_trip;
 
 use super::{context::Context, message::Message};
 
@@ -137,12 +138,16 @@ impl Peer {
     }
 }
 
-/// The longest round trip that the timing is meant for: a quarter of the shortest election timeout.
+fn election_min_ms(cx: &Context) -> u64 {
+    u64::from(cx.settings.raft.election_ticks_min) * cx.settings.tick_ms
+}
+
+/// The longest round trip that the timing is meant for.
 fn fast_ms(cx: &Context) -> u64 {
-    u64::from(cx.settings.raft.election_ticks_min) * cx.settings.tick_ms / 4
+    round_trip::expected_ms(election_min_ms(cx))
 }
 
 /// A round trip or a commit that takes longer than this is slow.
 fn slow_ms(cx: &Context) -> u64 {
-    2 * fast_ms(cx)
+    round_trip::too_far_ms(election_min_ms(cx))
 }

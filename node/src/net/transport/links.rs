@@ -28,7 +28,7 @@ use raftdeck_shared::{
         SentMessage, observation::What,
     },
 };
-use raftdeck_types::duration::millis;
+use raftdeck_types::{duration::millis, round_trip::too_far_ms};
 use tracing::{info, warn};
 
 use super::{round_trip::RoundTripTimer, tap::Tap};
@@ -187,11 +187,12 @@ impl Links {
 
     pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
         let election_ms = self.timing.election_min_ms;
-        let too_far = round_trip.map(|time| time.as_millis()).filter(|ms| 2 * ms >= election_ms.into()).map(|ms| {
-            let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
-            warn!(peer = peer.0, "{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
-            Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) }
-        });
+        let too_far =
+            round_trip.map(|time| time.as_millis()).filter(|ms| *ms >= too_far_ms(election_ms).into()).map(|ms| {
+                let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
+                warn!(peer = peer.0, "{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
+                Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) }
+            });
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
         (link.failing_since, link.warned, link.problem) = (None, None, too_far);
