@@ -1,10 +1,3 @@
-//! The integration tests of the node, in one executable. To run a part:
-//! `cargo test --workspace --test node api::`.
+//! The tests of a node's files. Those of running nodes are in `real`.
 
-mod api;
-mod full_disk;
-mod members;
-mod names;
-mod process;
-mod resync;
 mod storage;

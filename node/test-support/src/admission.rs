@@ -1,7 +1,7 @@
-//! Admits tests by their weight, so that many can wait side by side while only a few keep the processor busy.
+//! Limits the tests that run clusters at a time, however many threads the harness has.
 //!
-//! The unit of weight is one node that is mostly idle. A test is admitted once, in the order of arrival, and stays so until its
-//! thread ends. It never waits while it holds a share, so tests with several clusters cannot deadlock.
+//! A test is admitted once, in the order of arrival, and stays so until its thread ends. It never waits while it holds a permit,
+//! so tests with several clusters cannot deadlock.
 
 use std::{
     cell::OnceCell,
@@ -12,61 +12,54 @@ use std::{
 
 use crate::report;
 
-const WEIGHT_PER_CORE: usize = 14;
+/// More clusters than this would wait for one disk, whatever the number of cores.
+const SLOTS_MAX: usize = 8;
 
-/// Two tests under load fit on two cores, beside a few light ones.
-const WEIGHT_UNDER_LOAD: usize = 10;
-
-/// The first of the waiting tests holds this, so that light ones cannot overtake a heavy one forever.
+/// The first of the waiting tests holds this, so that no test overtakes one that wants to be alone.
 static QUEUE: Mutex<()> = Mutex::new(());
-static WEIGHT_RUNNING: Mutex<usize> = Mutex::new(0);
+static SLOTS_TAKEN: Mutex<usize> = Mutex::new(0);
 static TEST_ENDED: Condvar = Condvar::new();
 
 thread_local! {
-    static SHARE: OnceCell<Share> = const { OnceCell::new() };
+    static PERMIT: OnceCell<Permit> = const { OnceCell::new() };
 }
 
-struct Share {
+struct Permit {
     test: String,
-    weight: usize,
+    slots: usize,
     since: Instant,
 }
 
-/// Waits for room for a test that keeps its nodes busy. Call it before the test starts a cluster.
-pub fn under_load() {
-    admit(WEIGHT_UNDER_LOAD);
-}
-
-/// Waits until no other cluster runs, for a test that measures rates.
+/// Waits until no other cluster runs. Call it before the test starts one.
 pub fn alone() {
-    admit(capacity());
+    admit(all_slots());
 }
 
-/// Waits for room for a cluster. [`crate::cluster::Cluster`] does that by itself.
-pub fn with_nodes(nodes: usize, groups: usize) {
-    admit(if groups > 1 { nodes + nodes.div_ceil(2) } else { nodes });
+/// Waits for room for a cluster.
+pub(crate) fn beside_others() {
+    admit(1);
 }
 
-fn capacity() -> usize {
-    WEIGHT_PER_CORE * thread::available_parallelism().map_or(1, usize::from)
+fn all_slots() -> usize {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    SLOTS_MAX.min(cores + 1)
 }
 
-fn admit(weight: usize) {
+fn admit(slots: usize) {
     let Some(test) = report::test_name() else { return };
-    SHARE.with(|share| {
-        share.get_or_init(|| {
-            let is_full = |running: &mut usize| *running > 0 && *running + weight > capacity();
+    PERMIT.with(|permit| {
+        permit.get_or_init(|| {
             let _first = QUEUE.lock().expect("no holder panics");
-            let running = WEIGHT_RUNNING.lock().expect("no holder panics");
-            *TEST_ENDED.wait_while(running, is_full).expect("no holder panics") += weight;
-            Share { test, weight, since: Instant::now() }
+            let taken = SLOTS_TAKEN.lock().expect("no holder panics");
+            *TEST_ENDED.wait_while(taken, |taken| *taken + slots > all_slots()).expect("no holder panics") += slots;
+            Permit { test, slots, since: Instant::now() }
         });
     });
 }
 
-impl Drop for Share {
+impl Drop for Permit {
     fn drop(&mut self) {
-        *WEIGHT_RUNNING.lock().expect("no holder panics") -= self.weight;
+        *SLOTS_TAKEN.lock().expect("no holder panics") -= self.slots;
         TEST_ENDED.notify_all();
         report::time(&self.test, self.since.elapsed());
     }

@@ -24,6 +24,7 @@ use crate::{
     admission,
     directory::TestDirectory,
     ports::Ports,
+    process,
     wait::{Seen, TIMEOUT, block_for, wait_for, wanted},
 };
 
@@ -87,6 +88,7 @@ impl CallOutput {
 impl Cluster {
     /// A folder without nodes.
     pub fn empty() -> Cluster {
+        admission::beside_others();
         Cluster {
             file: ClusterFile::default(),
             ports: Ports::reserve(),
@@ -111,7 +113,6 @@ impl Cluster {
     /// Reads the cluster file again after nodes were added or removed.
     pub fn reload(&mut self) {
         self.file = ClusterFile::load(&self.path("cluster.toml")).unwrap();
-        admission::with_nodes(self.file.nodes.len(), self.file.groups.count);
     }
 
     /// Reads a cluster file that the command line has written, and replaces its default timing by [`timing`].
@@ -188,8 +189,6 @@ impl Cluster {
     fn created_with_timing(mut self, options: &str, timing: Timing) -> Cluster {
         let line = format!("up --bg --base-port {} {options}", self.ports.base());
         let words = Vec::from_iter(line.split(' '));
-        let number = |option: &str| words.windows(2).find(|pair| pair[0] == option)?[1].parse().ok();
-        admission::with_nodes(number("--nodes").unwrap_or(5), number("--groups").unwrap_or(1));
         // The file does not exist before the nodes start, so they get its timing from their environment.
         let mut up = self.command(&words);
         for (name, ms) in timing_settings(timing) {
@@ -254,7 +253,7 @@ impl Cluster {
 impl Cluster {
     /// The command of a node.
     pub fn node_command(&self, place: usize) -> Command {
-        let mut command = Command::new(node_binary());
+        let mut command = process::command(node_binary());
         command.args(["--node", &self.file.nodes[place].name, "--cluster"]).arg(self.path("cluster.toml"));
         command.arg("--data").arg(self.data(place)).arg("--log-file").arg(self.log_file(place));
         command
@@ -443,9 +442,8 @@ pub fn node_binary() -> PathBuf {
 }
 
 fn raftdeck(arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary("raftdeck"));
-    command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_binary()).env_remove("RAFTDECK_CERT").env_remove("TMUX");
-    command.env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").stdin(Stdio::null());
+    let mut command = process::command(binary("raftdeck"));
+    command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_binary()).stdin(Stdio::null());
     command
 }
 

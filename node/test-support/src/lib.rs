@@ -7,7 +7,9 @@
 //! | [`fake`] | a node with scripted answers, over gRPC |
 //! | [`ports`] | ports that no other test gets |
 //! | [`directory`] | a folder that a failed test leaves behind |
-//! | [`admission`] | limits the nodes and the load of the tests that run at a time |
+//! | [`admission`] | limits the clusters that run at a time |
+//! | [`process`] | a process with a cleared environment, or in a terminal |
+//! | [`released`] | the records of the releases |
 //! | [`report`] | reports a test as skipped |
 
 pub mod admission;
@@ -15,6 +17,8 @@ pub mod cluster;
 pub mod directory;
 pub mod fake;
 pub mod ports;
+pub mod process;
+pub mod released;
 pub mod report;
 pub mod wait;
 

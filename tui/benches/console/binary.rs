@@ -4,7 +4,6 @@ use std::{
     fs::{self, File},
     io::{Read as _, Write as _},
     net::TcpListener,
-    os::fd::OwnedFd,
     path::Path,
     process::{Child, Command, Stdio},
     sync::mpsc,
@@ -12,10 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::{
-    pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt},
-    termios::{Winsize, tcsetwinsize},
-};
+use raftdeck_test_support::process::in_terminal;
 
 use crate::{Figure, busy::EVENTS_PER_S, nodes::Nodes};
 
@@ -51,23 +47,11 @@ struct Binary {
 impl Binary {
     /// Opens the console in a new terminal.
     fn open(arguments: &[String]) -> Binary {
-        let controller = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
-        grantpt(&controller).and_then(|()| unlockpt(&controller)).expect("a terminal that can be opened");
-        let size = Winsize { ws_col: SIZE.0, ws_row: SIZE.1, ws_xpixel: 0, ws_ypixel: 0 };
-        tcsetwinsize(&controller, size).expect("a terminal has a size");
-        let terminal = ioctl_tiocgptpeer(&controller, OpenptFlags::RDWR | OpenptFlags::NOCTTY)
-            .expect("the program's side of the terminal");
-        let end = || Stdio::from(terminal.try_clone().expect("one more handle"));
-        // Without a session of its own, the program would use the size of the terminal that runs the benchmark.
-        let mut command = Command::new("setsid");
-        command.arg(env!("CARGO_BIN_EXE_raftdeck")).args(arguments).args(["--config", "/dev/null"]);
-        command.env_remove("NO_COLOR").env_remove("TMUX").env("LC_ALL", "C.UTF-8").env("TERM", "xterm-256color");
+        let arguments = [arguments, &["--config".into(), "/dev/null".into()]].concat();
         let started = Instant::now();
-        let child = command.stdin(end()).stdout(end()).stderr(end()).spawn().expect("setsid is installed");
-        drop(command);
-        drop(terminal);
+        let (child, controller) = in_terminal(env!("CARGO_BIN_EXE_raftdeck"), &arguments, SIZE);
         let (output, written) = mpsc::channel();
-        let keys = File::from(controller.try_clone().expect("one more handle"));
+        let keys = controller.try_clone().expect("one more handle");
         thread::spawn(move || read(controller, &output));
         Binary { child, keys, written, started }
     }
@@ -140,8 +124,7 @@ impl Drop for Binary {
     }
 }
 
-fn read(terminal: OwnedFd, output: &mpsc::Sender<(Instant, Vec<u8>)>) {
-    let mut terminal = File::from(terminal);
+fn read(mut terminal: File, output: &mpsc::Sender<(Instant, Vec<u8>)>) {
     let mut bytes = vec![0; 64 << 10];
     // The program's side is closed when it has ended.
     while let Ok(count) = terminal.read(&mut bytes) {

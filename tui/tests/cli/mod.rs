@@ -16,13 +16,12 @@ use std::{
 
 use fake::{Script, Scripted, fake_leader};
 use raftdeck_shared::wire::{JobState, LeaderFound, Observation, fault_spec::Fault, observation::What};
-use raftdeck_test_support::fake::FakeNode;
+use raftdeck_test_support::{fake::FakeNode, process};
 
 /// A command in the folder for temporary files, without a cluster in its environment.
 pub(crate) fn raftdeck(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftdeck"));
-    command.args(arguments).env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").env_remove("TMUX");
-    command.env_remove("KITTY_WINDOW_ID").env_remove("ZELLIJ");
+    let mut command = process::command(env!("CARGO_BIN_EXE_raftdeck"));
+    command.args(arguments);
     command.current_dir(std::env::temp_dir()).stdin(Stdio::null());
     command
 }

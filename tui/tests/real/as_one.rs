@@ -181,7 +181,6 @@ async fn a_claim_over_several_groups_is_served_behind_many_idle_ones() {
 }
 
 async fn claim_behind_idle_ones(queues: Vec<String>) {
-    raftdeck_test_support::admission::under_load();
     let cluster = start(3, 1);
     ready(&cluster).await;
     let statuses = cluster.all_statuses().await;
@@ -213,7 +212,6 @@ async fn claim_behind_idle_ones(queues: Vec<String>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
-    raftdeck_test_support::admission::under_load();
     let cluster = start(1, 1);
     ready(&cluster).await;
     let claim = wire::ClaimRequest { queues: vec![queue(2), queue(3)], ..claim(50_000, None) };
@@ -242,7 +240,6 @@ async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_planned_stop_of_a_leader_leaves_no_forwarded_call_undecided() {
-    raftdeck_test_support::admission::under_load();
     let cluster = std::sync::Arc::new(start(3, 3));
     ready(&cluster).await;
     let leader = super::groups::settled(&cluster, |_| true).await[1].leader.unwrap();

@@ -45,7 +45,6 @@ async fn sixty_megabytes_wait_in_a_budget_for_seventeen() {
 }
 
 async fn backlog_waits_on_disk(nodes: u16, jobs: usize) {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(nodes, "[memory]\nbudget_mb = 64\n[cpu]\nthreads = 3\n");
     let (client, mut ids) = (cluster.client(None), Vec::new());
     for number in 0..jobs {

@@ -3,7 +3,7 @@
 use std::{
     fs,
     os::unix::fs::{FileExt as _, PermissionsExt as _},
-    process::{Command, Stdio},
+    process::Stdio,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -18,6 +18,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, kill_9, node_binary},
+    process,
     wait::{wait_for, wanted},
 };
 use serde_json::json;
@@ -38,7 +39,6 @@ async fn job(cluster: &Cluster, id: u64) -> Job {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
-    raftdeck_test_support::admission::under_load();
     let old = Cluster::start(3, HANDLERS);
     let client = old.client(None);
     let done = old.call(&["submit", "echo", "done", "--wait", "--json"]).json()["id"].as_u64().unwrap();
@@ -151,7 +151,7 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     }
     cluster.call(&["add", "n4", "--json"]).json();
     // One of the lost nodes returns, and still belongs to the old cluster.
-    let mut lost = Command::new(node_binary())
+    let mut lost = process::command(node_binary())
         .args(["--node", "n2", "--cluster"])
         .arg(cluster.path("old.toml"))
         .arg("--data")
@@ -199,7 +199,7 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
         fs::write(path("cluster.toml"), text).unwrap();
     };
     let call = |arguments: &[&str], node: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raftdeck"));
+        let mut command = process::command(env!("CARGO_BIN_EXE_raftdeck"));
         command.args(arguments).args(["--cluster", &path("cluster.toml"), "--data", &path(node), "--json"]);
         CallOutput::of(&command.output().unwrap())
     };

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use raftdeck_test_support::cluster::{CallOutput, Cluster, node_binary};
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster, node_binary},
+    process,
+};
 
 fn assert_refused(output: &CallOutput, code: i32, line: &str) {
     assert_eq!(
@@ -12,7 +15,7 @@ fn assert_refused(output: &CallOutput, code: i32, line: &str) {
 }
 
 fn node(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
-    let output = std::process::Command::new(node_binary()).args(arguments).env("RUST_LOG", "off").output().unwrap();
+    let output = process::command(node_binary()).args(arguments).env("RUST_LOG", "off").output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&*cluster.path("").to_string_lossy(), "DIR/");
     CallOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
 }

@@ -10,12 +10,15 @@ use std::{
 
 use raftdeck_control::launch::process::Process;
 use raftdeck_shared::wire::ClaimRequest;
-use raftdeck_test_support::cluster::{CallOutput, Cluster, node_binary};
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster, node_binary},
+    process,
+};
 use serde_json::Value;
 
 /// A benchmark that creates its cluster in a folder below `dir`.
 fn bench(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftdeck"));
+    let mut command = process::command(env!("CARGO_BIN_EXE_raftdeck"));
     command.arg("bench").args(arguments).arg("--dir").arg(dir).env("RAFTDECK_NODE_PROGRAM", node_binary());
     command.env_remove("TMUX").env_remove("RAFTDECK_CLUSTER").env_remove("RAFTDECK_CONNECT").stdin(Stdio::null());
     command
@@ -65,7 +68,6 @@ fn bench_measures_submits_and_complete_jobs_and_removes_its_cluster() {
 
 #[test]
 fn an_interrupted_bench_stops_its_nodes_and_removes_its_directory() {
-    raftdeck_test_support::admission::under_load();
     let dir = raftdeck_test_support::directory::TestDirectory::in_memory();
     let mut call =
         bench(dir.path(), &["--seconds", "600"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
@@ -89,7 +91,6 @@ fn an_interrupted_bench_stops_its_nodes_and_removes_its_directory() {
 
 #[test]
 fn bench_leaves_no_unfinished_jobs_on_a_running_cluster() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(1, "[handlers.load]\nexternal = true\n");
     let api = cluster.file.nodes[0].api.to_string();
     let dir = raftdeck_test_support::directory::TestDirectory::in_memory();

@@ -3,7 +3,10 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 
 use raftdeck_control::launch::certificates::hosts_in;
-use raftdeck_test_support::cluster::{CallOutput, Cluster, node_binary};
+use raftdeck_test_support::{
+    cluster::{CallOutput, Cluster, node_binary},
+    process,
+};
 
 fn one_node() -> Cluster {
     let cluster = Cluster::of_file(|ports| {
@@ -58,7 +61,7 @@ fn a_certificate_that_cannot_be_used_gets_a_plain_error() {
             "-addext basicConstraints=CA:FALSE -addext subjectAltName={names} -addext extendedKeyUsage={usages}"
         );
         openssl(&cluster, &format!("req -x509 {key} {files} {extensions} {digest}"));
-        let check = Command::new(node_binary())
+        let check = process::command(node_binary())
             .args(["check", "--machine"])
             .arg(cluster.path("cluster.toml"))
             .output()
@@ -133,7 +136,7 @@ async fn init_writes_a_directory_for_each_machine_from_which_its_node_starts() {
         let keys = Vec::from_iter(files.filter(|file| file.ends_with(".key")));
         assert_eq!(keys, [format!("node.{name}.key")]);
         assert_eq!(fs::metadata(certs.join(&keys[0])).unwrap().permissions().mode() & 0o777, 0o600);
-        let mut command = Command::new(node_binary());
+        let mut command = process::command(node_binary());
         command.args(["--cluster", &format!("{name}/cluster.toml"), "--node", name, "--data", &format!("{name}/data")]);
         // The port that `init` has chosen for metrics may belong to another test.
         command.args(["--metrics", &cluster.ports.metrics(u16::try_from(place).unwrap() + 1).to_string()]);

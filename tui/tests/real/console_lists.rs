@@ -90,7 +90,6 @@ fn assert_follows(terminal: &Terminal, list: &str, filter: &str, mut change: imp
 }
 
 fn lists_follow_a_busy_cluster(name: &str, options: &str) {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_options(&format!("--tls --enable-faults --nodes 3 {options}"));
     let Some(terminal) = Terminal::open(name, (180, 60)) else { return };
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo build --release --workspace
-//! RAFTDECK_BINARIES=$PWD/target/release cargo test --workspace --test tui real::elastic -- --ignored --nocapture
+//! RAFTDECK_BINARIES=$PWD/target/release cargo test --workspace --test real elastic -- --ignored --nocapture
 //! ```
 //!
 //! Each group has a client that pauses for `RAFTDECK_PAUSE_MS` between two requests, 50 by default. A stall is the time that one
@@ -71,7 +71,6 @@ type Shared = Arc<Mutex<Record>>;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "runs ten nodes for a minute"]
 async fn nodes_come_and_go_under_load() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_options("--nodes 8 --groups 16 --replicas 3 --replace-after 5s");
     let (client, record) = (Arc::new(cluster.client(None)), Shared::default());
     let worker = tokio::spawn(worker(cluster.client(None), Arc::clone(&record)).run(std::future::pending::<()>()));

@@ -55,7 +55,6 @@ fn with_settings(settings: &str) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_a_transaction_and_a_delete_may_be_large() {
-    raftdeck_test_support::admission::under_load();
     const KEYS: usize = 70;
     let cluster = Cluster::with_etcd(1);
     let mut keys = KvClient::new(connect(&cluster, 0)).max_decoding_message_size(usize::MAX);
@@ -82,7 +81,6 @@ async fn a_page_a_transaction_and_a_delete_may_be_large() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_takes_bursts_and_many_streams() {
     const BURST: usize = 5_000;
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_etcd(3);
     let follower = usize::from(cluster.wait_for_leader().await.node == 1);
     // The usual channel gives a ping two seconds, but its answer waits behind the burst.

@@ -46,7 +46,6 @@ async fn forty_megabytes_of_values_live_in_a_budget_for_seventeen() {
 
 /// Writes 100 keys with 10 MB for the calls to each node, and 100 more.
 async fn values_live_on_disk(nodes: usize) {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::of_file(|ports| {
         let node = |id| {
             let (api, peer, etcd) = (ports.api(id), ports.peer(id), ports.etcd() + id - 1);

@@ -8,6 +8,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
+    report::lacks,
     wait::{wait_for, wanted},
 };
 use tonic::Code;
@@ -95,6 +96,9 @@ async fn a_limited_operator_purges_counts_and_reads_only_what_is_its_own() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_ends_when_its_token_expires() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--tls --nodes 1");
     cluster.run("user add w --role worker");
     let token = cluster.run("token create w --for 2s").trim().to_owned();

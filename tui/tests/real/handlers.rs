@@ -4,12 +4,12 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
-    process::Command,
 };
 
 use raftdeck_shared::ids::JobId;
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, kill_9, node_binary},
+    process,
     wait::{wait_for, wanted},
 };
 
@@ -197,7 +197,12 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
     });
     let check = |more: &[&str]| {
         CallOutput::of(
-            &Command::new(node_binary()).arg("check").arg(cluster.path("cluster.toml")).args(more).output().unwrap(),
+            &process::command(node_binary())
+                .arg("check")
+                .arg(cluster.path("cluster.toml"))
+                .args(more)
+                .output()
+                .unwrap(),
         )
     };
     let found = check(&["--machine"]);

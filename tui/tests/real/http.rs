@@ -8,6 +8,7 @@ use std::{
 use raftdeck_shared::identity::Role;
 use raftdeck_test_support::{
     cluster::Cluster,
+    report::lacks,
     wait::{TIMEOUT, block_for},
 };
 use serde_json::{Value, json};
@@ -41,6 +42,9 @@ pub(super) fn send(cluster: &Cluster, place: usize, line: &str, headers: &[&str]
 
 #[test]
 fn every_node_takes_a_job_and_answers_with_its_result() {
+    if lacks(&["curl"]) {
+        return;
+    }
     for groups in [1, 4] {
         let cluster = Cluster::with_http(&format!("--nodes 3 --groups {groups} --enable-faults"));
         let (key, body) =
@@ -70,6 +74,9 @@ fn every_node_takes_a_job_and_answers_with_its_result() {
 
 #[test]
 fn a_job_that_expires_before_it_is_due_is_taken_with_a_warning() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 1");
     for (expires_ms, has_warning) in [(1_000, true), (120_000, false)] {
         let body = json!({ "handler": "echo", "delay_ms": 60_000, "expires_ms": expires_ms });
@@ -80,6 +87,9 @@ fn a_job_that_expires_before_it_is_due_is_taken_with_a_warning() {
 
 #[test]
 fn an_error_has_its_status_and_names_the_field() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 1");
     let large = cluster.path("large.json");
     std::fs::write(&large, json!({ "handler": "echo", "payload": "x".repeat((1 << 20) + 1) }).to_string()).unwrap();
@@ -114,6 +124,9 @@ fn an_error_has_its_status_and_names_the_field() {
 
 #[test]
 fn a_web_page_can_use_neither_the_port_for_jobs_nor_that_of_etcd() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::empty();
     let cluster = Cluster::with_http(&format!("--nodes 1 --etcd-port {}", cluster.ports.etcd()));
     for (line, body) in [("POST /v1/jobs", r#"{"handler": "echo"}"#), ("POST /v3/kv/put", r#"{"key": "aw=="}"#)] {
@@ -133,6 +146,9 @@ fn a_web_page_can_use_neither_the_port_for_jobs_nor_that_of_etcd() {
 
 #[test]
 fn each_route_permits_the_roles_that_the_manual_names() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 1 --tls");
     let tokens = Role::ALL.map(|role| {
         (role, format!("Authorization: Bearer {}", add_user(&cluster, &format!("a-{role}"), role.as_str(), &[])))
@@ -161,6 +177,9 @@ fn each_route_permits_the_roles_that_the_manual_names() {
 
 #[tokio::test]
 async fn a_user_with_limited_queues_stays_in_them_on_every_node() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 3 --tls");
     let alice = format!("Authorization: Bearer {}", add_user(&cluster, "alice", "operator", &["mail"]));
     cluster.run("submit bench x --queue payroll");
@@ -187,6 +206,9 @@ impl Drop for Running {
 
 #[tokio::test]
 async fn the_worker_of_the_manual_runs_jobs_and_a_schedule() {
+    if lacks(&["curl", "jq"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 3 --groups 3");
     let script =
         include_str!("../../../docs/guides/http.md").split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
@@ -223,6 +245,9 @@ fn a_refusal_before_the_body_says_that_the_connection_ends() {
 
 #[test]
 fn what_other_languages_write_is_accepted() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 1");
     for time in ["2030-01-01T02:00:00+0200", "2030-01-01 02:00:00+02", "2029-12-31T20:30:00-0330"] {
         let body = json!({ "handler": "echo", "run_at": time, "max_attempts": 3.0, "payload": 1.0, "events": ["order:7:paid"] });
@@ -239,6 +264,9 @@ fn what_other_languages_write_is_accepted() {
 
 #[test]
 fn a_later_attempt_gets_the_steps_of_one_that_failed_with_a_broken_text() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 1");
     let post = |path: &str, body: &str| send(&cluster, 0, &format!("POST /v1/{path}"), &[JSON], body);
     let claim = || {
@@ -264,6 +292,9 @@ fn a_later_attempt_gets_the_steps_of_one_that_failed_with_a_broken_text() {
 
 #[test]
 fn the_depths_of_queues_are_summed_over_groups_and_paged() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 3 --groups 3");
     let spread = (0..10).map(|key| json!({ "handler": "bench", "queue": "spread@2", "key": key.to_string() }));
     let many = (0..1000).map(|number| json!({ "handler": "bench", "queue": format!("q{number:03}") }));

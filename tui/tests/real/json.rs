@@ -3,12 +3,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{BufRead as _, BufReader},
-    process::Command,
 };
 
 use raftdeck_shared::wire::RegisterRequest;
 use raftdeck_test_support::{
     cluster::Cluster,
+    process,
+    released::documented_json,
     wait::{TIMEOUT, block_for, wanted},
 };
 use serde_json::Value;
@@ -72,16 +73,6 @@ const NOT_SHOWN: &[&str] = &[
     "watches watches[]",
 ];
 
-/// Returns the documented type of each field, by command.
-pub(crate) fn documented() -> BTreeMap<String, BTreeMap<String, String>> {
-    let text = include_str!("../../../docs/reference/json-fields.json");
-    let commands: BTreeMap<String, BTreeMap<String, Value>> = serde_json::from_str(text).unwrap();
-    let types = |fields: BTreeMap<String, Value>| -> BTreeMap<String, String> {
-        fields.into_iter().map(|(path, field)| (path, field["type"].as_str().unwrap().to_owned())).collect()
-    };
-    commands.into_iter().map(|(name, fields)| (name, types(fields))).collect()
-}
-
 /// Adds the fields of a value. Those of an object that is documented as a whole are left out.
 fn collect(value: &Value, path: &str, documented: &BTreeMap<String, String>, fields: &mut Fields) {
     let kind = match value {
@@ -105,9 +96,8 @@ fn collect(value: &Value, path: &str, documented: &BTreeMap<String, String>, fie
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_documented_fields_are_those_that_are_printed() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(3, "[handlers.later]\nexternal = true\n");
-    let documented = documented();
+    let documented = documented_json();
     let mut printed: BTreeMap<String, Fields> = BTreeMap::new();
     let mut add = |name: &str, lines: &str| {
         assert!(!lines.is_empty(), "{name} printed nothing");
@@ -255,7 +245,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     add("config", &secure.call(&["config", "show", "--json"]).out);
     let (backup, new) = (path("backup"), path("new"));
     let restore =
-        Command::new(env!("CARGO_BIN_EXE_raftdeck")).args(["restore", &backup, "--dir", &new, "--json"]).output();
+        process::command(env!("CARGO_BIN_EXE_raftdeck")).args(["restore", &backup, "--dir", &new, "--json"]).output();
     add("restore", std::str::from_utf8(&restore.unwrap().stdout).unwrap());
 
     let mut wrong = Vec::new();

@@ -146,7 +146,6 @@ pub(super) async fn measure(keys: usize, end: End, pause: Duration) -> Measured 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_keys_of_a_large_lease_end_in_several_entries_and_at_one_revision() {
-    raftdeck_test_support::admission::under_load();
     let measured = measure(25_000, End::Revoke, TIMEOUT).await;
     assert!(measured.entries >= 10, "expected at most 2,500 keys in an entry: {measured:?}");
 }

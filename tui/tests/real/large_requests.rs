@@ -5,7 +5,7 @@ use raftdeck_shared::{
     operations::OperationRequest,
     wire::{self, answer::Outcome},
 };
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::{cluster::Cluster, report::lacks};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -17,6 +17,9 @@ use super::{
 
 #[tokio::test]
 async fn long_lists_and_long_errors_are_refused_in_a_line_that_clients_read() {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http("--nodes 1");
     let refusal = "bulk is 20000 jobs, the limit is 1000";
     let bulk = wire::SubmitBulkRequest { jobs: vec![wire::NewJob::default(); 20_000], ..Default::default() };

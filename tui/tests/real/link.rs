@@ -205,7 +205,6 @@ fn random_bytes(seed: u64) -> Vec<u8> {
 }
 
 async fn a_learner_joins_over_a_link_that_is_cut_twice(payloads: u64) {
-    raftdeck_test_support::admission::under_load();
     let mut cluster = Cluster::start(3, SETTINGS);
     let client = cluster.client(None);
     for bulk in 0..payloads.div_ceil(BULK_JOBS) {
@@ -259,7 +258,7 @@ async fn a_snapshot_resumes_after_a_cut_and_causes_no_election() {
     a_learner_joins_over_a_link_that_is_cut_twice(12).await;
 }
 
-/// `cargo build --release && cargo test --release --workspace --test tui -- --ignored --nocapture link::a_large`
+/// `cargo build --release && cargo test --release --workspace --test real -- --ignored --nocapture link::a_large`
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "256 MiB: takes minutes in a debug build"]
 async fn a_large_snapshot_resumes_after_a_cut_and_causes_no_election() {

@@ -130,7 +130,6 @@ pub(crate) async fn check(cluster: &Cluster, acknowledged: BTreeMap<u64, String>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_replaced_under_load_while_nodes_are_killed() {
-    raftdeck_test_support::admission::under_load();
     let mut cluster = Cluster::start(3, "[handlers.later]\nexternal = true\n");
     let load = Load::start(&cluster, 8);
     load.some_more(50).await;

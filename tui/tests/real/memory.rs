@@ -49,7 +49,6 @@ async fn submit(client: &Client, timeout: Duration) -> Result<Vec<u64>, ClientEr
 
 #[tokio::test]
 async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
-    raftdeck_test_support::admission::under_load();
     let (cluster, mut keys) = with_budgets(&[4000, 4000, 64]).await;
     if cluster.wait_for_leader().await.node != 1 {
         cluster.run("transfer n1");
@@ -82,7 +81,6 @@ async fn jobs_and_keys_share_the_budget_of_the_smallest_member() {
 
 #[tokio::test]
 async fn requests_in_flight_count_towards_the_limit() {
-    raftdeck_test_support::admission::under_load();
     let (_cluster, keys) = with_budgets(&[64, 64, 64]).await;
     let puts = (0..40).map(async |number| {
         tokio::time::sleep(Duration::from_millis(10 * number)).await;
@@ -107,7 +105,6 @@ async fn requests_in_flight_count_towards_the_limit() {
 
 #[tokio::test]
 async fn a_queue_gets_the_memory_that_other_groups_leave() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(1, "[memory]\nbudget_mb = 64\n[groups]\ncount = 8\nreplicas = 1\n");
     let (client, mut accepted) = (cluster.client(None), 0);
     while accepted < 20 && submit_to("full", &client, Duration::from_secs(3)).await.is_ok() {
@@ -149,7 +146,6 @@ async fn a_full_queue_stops_no_lock() {
 
 #[tokio::test]
 async fn overwritten_and_deleted_keys_make_room_by_themselves() {
-    raftdeck_test_support::admission::under_load();
     let (_cluster, keys) = with_budgets(&[64]).await;
     let put_when_there_is_room = async |key: &str| {
         wait_for("room for a key", TIMEOUT, async || Ok(keys.clone().put(put(key, 1_000_000)).await?)).await;
@@ -175,7 +171,6 @@ async fn overwritten_and_deleted_keys_make_room_by_themselves() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_backup_holds_no_second_copy_of_the_state() {
-    raftdeck_test_support::admission::under_load();
     let (cluster, mut keys) = with_budgets(&[400]).await;
     let leader = cluster.wait_for_leader().await;
     for key in 0..80 {

@@ -163,7 +163,6 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
 
 #[test]
 fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
-    raftdeck_test_support::admission::under_load();
     let directory = raftdeck_test_support::directory::TestDirectory::in_memory();
     let (dir, report) = (directory.path().display(), directory.path().join("report.html"));
     let options = "--nodes 4 --groups 3 --seed 1 --for 3s --leader-within 30s --json";
@@ -175,7 +174,6 @@ fn chaos_replaces_the_disk_of_a_drained_node_and_checks_all_its_load() {
 
 #[test]
 fn chaos_checks_that_the_majority_serves_beside_a_broken_minority() {
-    raftdeck_test_support::admission::under_load();
     for (groups, kind, fault) in [(1, "hanging-disk", "hanging disk"), (3, "one-way-link", "one-way cut")] {
         let directory = raftdeck_test_support::directory::TestDirectory::in_memory();
         let report = directory.path().join("report.html");

@@ -127,7 +127,6 @@ async fn count(client: &Client, query: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_queries_find_what_a_plain_filter_finds() {
-    raftdeck_test_support::admission::under_load();
     for groups in [1, 4] {
         let cluster =
             Cluster::start(1, &format!("[groups]\ncount = {groups}\nreplicas = 1\n[handlers.own]\nexternal = true\n"));
@@ -172,7 +171,6 @@ async fn random_queries_find_what_a_plain_filter_finds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_search_and_an_action_of_many_steps_miss_no_job() {
-    raftdeck_test_support::admission::under_load();
     let cluster = routing::start(1, 1);
     let client = cluster.client(None);
     for round in 0..10 {

@@ -11,6 +11,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
+    report::lacks,
     wait::{TIMEOUT, block_for, wait_for, wanted},
 };
 use serde_json::json;
@@ -194,6 +195,9 @@ fn served_routes(cluster: &Cluster, place: usize, token: &str, job: u64) -> Vec<
 }
 
 async fn walk(groups: usize) {
+    if lacks(&["curl"]) {
+        return;
+    }
     let cluster = Cluster::with_http(&format!("--tls --nodes 4 --groups {groups} --enable-faults"));
     let revoked = add_user(&cluster, "revoked", "admin", &[]);
     let narrowed = add_user(&cluster, "narrowed", "admin", &[]);

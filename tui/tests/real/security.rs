@@ -290,7 +290,6 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ca_is_replaced_while_jobs_are_submitted() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::with_tls(3);
     let stop = Arc::new(AtomicBool::new(false));
     let credentials = cluster.credentials();

@@ -88,7 +88,6 @@ async fn a_program_that_is_signalled_together_with_its_node_does_not_fail() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_under_load_costs_no_job_an_attempt() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Arc::new(Cluster::start(3, "[executor]\nlease_ms = 5000\n"));
     let restarts = tokio::task::spawn_blocking({
         let cluster = Arc::clone(&cluster);

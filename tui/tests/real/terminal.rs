@@ -1,14 +1,10 @@
 //! A real terminal (of tmux) for the tests of the console and of a node's tab.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-    time::Duration,
-};
+use std::{fs, path::Path, process::Output, time::Duration};
 
 use raftdeck_test_support::{
     cluster::Cluster,
+    process,
     wait::{block_for, wanted},
 };
 use rustix::process::Pid;
@@ -40,7 +36,7 @@ impl Terminal {
             "--norc",
             "--noprofile",
         ];
-        let opened = Command::new("tmux").args(["-L", &terminal.socket]).args(shell).env_remove("TMUX").output();
+        let opened = process::command("tmux").args(["-L", &terminal.socket]).args(shell).output();
         if opened.is_err() {
             raftdeck_test_support::report::skip("tmux is not installed");
             return None;
@@ -50,7 +46,7 @@ impl Terminal {
     }
 
     pub(super) fn tmux(&self, arguments: &[&str]) -> Output {
-        Command::new("tmux").args(["-L", &self.socket]).args(arguments).env_remove("TMUX").output().unwrap()
+        process::command("tmux").args(["-L", &self.socket]).args(arguments).output().unwrap()
     }
 
     pub(super) fn screen(&self) -> String {

@@ -7,10 +7,11 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field_descriptor_proto::Label};
 use raftdeck::args::Cli;
 use raftdeck_shared::{cluster::ClusterFile, wire::DESCRIPTORS};
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    released::{assert_includes, assert_kept, documented_json, files},
+};
 use serde_json::Value;
-
-use super::{assert_kept, files, stored::assert_includes};
 
 /// Adds all ways to spell a command and its arguments. An alias counts like a name, so that things can be renamed.
 fn add_command(path: &str, command: &clap::Command, lines: &mut BTreeSet<String>) {
@@ -64,11 +65,11 @@ fn no_command_flag_or_value_disappears() {
     assert_kept("commands.txt", &lines);
 }
 
-/// `real::json` shows that the documented fields are printed, and with these types.
+/// `real/json.rs` shows that the documented fields are printed, and with these types.
 #[test]
 fn no_json_field_disappears_or_gets_another_type() {
     let mut lines = BTreeSet::new();
-    for (command, fields) in crate::real::json::documented() {
+    for (command, fields) in documented_json() {
         for (field, kinds) in fields {
             lines.insert(format!("{command} {field} is {}", kinds.trim_end_matches(", optional")));
             if !kinds.contains("optional") {

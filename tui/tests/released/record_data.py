@@ -33,7 +33,7 @@ HANDLERS = "[handlers.later]\nexternal = true\n"
 # Fields that describe the moment of the question, and not what is stored.
 VOLATILE = {"applied", "handlers", "holdings", "memory_bytes", "oldest_waiting_ms"}
 
-# With the smallest memory budget, so many jobs and keys stay on disk. `stored.rs` reads each of them back.
+# With the smallest memory budget, so many jobs and keys stay on disk. `real/released_data.rs` reads each of them back.
 BACKLOG_JOBS = 400
 LONG_VALUES = 20
 

@@ -1,65 +1,6 @@
-//! Tests that need real processes: SIGKILL, sockets, files, and the programs that jobs run.
-
-mod as_one;
-mod audit;
-mod backlog;
-mod backup;
-mod bad_input;
-mod bad_requests;
-mod behaviours;
-mod bench;
-mod bootstrap;
-mod certificates;
-mod connections;
-mod console;
-mod console_commands;
-mod console_lists;
-mod diagnosis;
-mod disk_space;
-mod doctor;
-mod elastic;
-mod etcd;
-mod etcd_defaults;
-mod etcd_moving;
-mod etcd_on_disk;
-mod faults;
-mod grants;
-mod groups;
-mod handlers;
-mod handover;
-mod http;
-mod journal;
-pub(crate) mod json;
-mod key_client;
-mod large_keys;
-mod large_requests;
-mod link;
-mod lock;
-mod members;
-mod memory;
-mod merge;
-mod metrics;
-mod names;
-mod operator;
-mod outages;
-mod pipelines;
-mod previews;
-mod queries;
-mod revocation;
-mod routing;
-mod schedules;
-mod secrets;
-mod security;
-mod shares;
-mod stage;
-mod stopping;
-mod tab;
-mod terminal;
-mod users;
-mod workers;
+//! Jobs outlast the loss of the leader, and of all nodes.
 
 use std::{
-    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
     process::Command,
@@ -80,7 +21,7 @@ use raftdeck_test_support::{
 };
 use tokio::time::timeout;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+use super::{TIMEOUT, finished};
 
 /// Text files of this repository.
 fn text_files() -> Vec<PathBuf> {
@@ -105,24 +46,8 @@ fn words_of(file: &Path) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// Waits until all jobs have finished, and returns them.
-async fn finished(cluster: &Cluster, ids: &[u64]) -> BTreeMap<u64, wire::Job> {
-    let client = cluster.client(None);
-    let mut jobs = BTreeMap::new();
-    for id in ids {
-        let job = wait_for(&format!("job {id} to finish"), Duration::from_secs(60), async || {
-            let job = client.get(JobId(*id), 0, TIMEOUT).await?.job.ok_or("no job")?;
-            wanted(job, |job| matches!(job.state(), JobState::Completed | JobState::Cancelled | JobState::Discarded))
-        })
-        .await;
-        jobs.insert(*id, job);
-    }
-    jobs
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_jobs_complete_once_although_the_leader_is_killed_twice() {
-    raftdeck_test_support::admission::under_load();
     count_words(200).await;
 }
 
@@ -179,7 +104,6 @@ async fn count_words(files_max: usize) {
 /// All nodes are killed at once while clients submit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
-    raftdeck_test_support::admission::under_load();
     let cluster = Cluster::start(5, "[handlers.later]\nexternal = true\n");
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let stop = Arc::new(AtomicBool::new(false));

@@ -1,6 +1,6 @@
 //! Input that a release has accepted with a right result is still accepted, with a warning if it is doubtful.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use raftdeck_shared::{
     certificate::Files,
@@ -11,6 +11,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, node_binary},
+    process,
     wait::TIMEOUT,
 };
 
@@ -21,7 +22,7 @@ fn assert_warns(output: &CallOutput, warning: &str) {
 }
 
 fn check(cluster: &Cluster, options: &[&str]) -> CallOutput {
-    let mut check = Command::new(node_binary());
+    let mut check = process::command(node_binary());
     check.arg("check").arg(cluster.path("cluster.toml")).args(options);
     CallOutput::of(&check.output().unwrap())
 }

@@ -9,6 +9,7 @@ use std::{
 
 use raftdeck_test_support::{
     cluster::Cluster,
+    process,
     wait::{TIMEOUT, wait_for, wanted},
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -24,7 +25,7 @@ fn home() -> Cluster {
 }
 
 fn call(arguments: &[&str], file: &Path) -> (i32, String, String) {
-    let Output { status, stdout, stderr } = Command::new(BINARY).args(arguments).arg(file).output().unwrap();
+    let Output { status, stdout, stderr } = process::command(BINARY).args(arguments).arg(file).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (status.code().unwrap(), text(stdout), text(stderr))
 }
@@ -84,7 +85,7 @@ async fn a_service_manager_learns_when_the_node_is_ready_and_whether_it_leads() 
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_read_timeout(Some(TIMEOUT)).unwrap();
     let health = || {
-        let mut command = Command::new(BINARY);
+        let mut command = process::command(BINARY);
         command.args(["health", "--node", "n1", "--cluster"]).arg(&file);
         command.stderr(Stdio::null()).status().unwrap().code()
     };

@@ -1,4 +1,4 @@
-//! Clusters and backups that a release has stored, and what it answered about them. `record_data.py` made them.
+//! Clusters and backups that a release has stored, and what it answered about them. `../released/record_data.py` made them.
 //!
 //! The nodes were killed, so part of the data is only in their logs. The recordings are tested with their reader.
 
@@ -19,31 +19,10 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::{Cluster, timing},
+    released::{assert_includes, assert_kept, files},
     wait::{TIMEOUT, wait_for, wanted},
 };
 use serde_json::Value;
-
-use super::{assert_kept, files};
-
-/// Checks that a value has all of a released one. Objects may have gained fields.
-#[track_caller]
-pub(super) fn assert_includes(today: &Value, released: &Value, path: &str) {
-    match (today, released) {
-        (Value::Object(today), Value::Object(released)) => {
-            for (name, released) in released {
-                let today = today.get(name).unwrap_or_else(|| panic!("{path}: the field {name} is lost"));
-                assert_includes(today, released, &format!("{path} .{name}"));
-            }
-        }
-        (Value::Array(today), Value::Array(released)) => {
-            assert_eq!(today.len(), released.len(), "{path}: the number of items has changed");
-            for (place, (today, released)) in today.iter().zip(released).enumerate() {
-                assert_includes(today, released, &format!("{path}[{place}]"));
-            }
-        }
-        _ => assert_eq!(today, released, "{path}"),
-    }
-}
 
 /// Unpacks a member of an archive into the folder of a cluster. Of a folder, that is its content.
 fn unpack(archive: &Path, member: &str, cluster: &Cluster) {
