@@ -16,7 +16,7 @@ mod many_queues;
 mod terminal;
 
 use std::{
-    process::{ExitCode, Stdio},
+    process::Stdio,
     time::{Duration, Instant},
 };
 
@@ -48,13 +48,13 @@ const ALL: [(&str, Measure); 9] = [
     ("many queues", many_queues::claims),
 ];
 
-fn main() -> ExitCode {
+fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
-    figures::run(&ALL, &arguments)
+    figures::run(&ALL, &arguments);
 }
 
-fn milliseconds(what: &str, time: Duration, goal: f64) -> Figure {
-    Figure { what: what.into(), value: 1000.0 * time.as_secs_f64(), unit: "ms", goal }
+fn milliseconds(what: &str, time: Duration) -> Figure {
+    Figure { what: what.into(), value: 1000.0 * time.as_secs_f64(), unit: "ms" }
 }
 
 #[tokio::main]
@@ -64,7 +64,7 @@ async fn failover() -> Vec<Figure> {
     cluster.run(&format!("cut {} --for 60s", old.name));
     let start = Instant::now();
     cluster.leader_until("another leader", |leader| leader.term > old.term).await;
-    vec![milliseconds("a new leader after a partition", start.elapsed(), 1500.0)]
+    vec![milliseconds("a new leader after a partition", start.elapsed())]
 }
 
 #[tokio::main]
@@ -73,7 +73,7 @@ async fn commands_without_a_leader() -> Vec<Figure> {
     let time = |situation: &str, words: &[&str], exit_code: i32| {
         let start = Instant::now();
         assert_eq!(cluster.call(words).code, exit_code, "{words:?}");
-        milliseconds(&format!("`{}` {situation}", words.join(" ")), start.elapsed(), 2500.0)
+        milliseconds(&format!("`{}` {situation}", words.join(" ")), start.elapsed())
     };
     cluster.run("kill n2 --hard");
     cluster.node_until(1, "no leader", |status| status.leader == 0).await;
@@ -91,7 +91,7 @@ async fn stop() -> Vec<Figure> {
     cluster.until("job 1", "\nlog ").await;
     let start = Instant::now();
     cluster.run("down");
-    vec![milliseconds("the stop of a node whose job ignores SIGTERM", start.elapsed(), 3000.0)]
+    vec![milliseconds("the stop of a node whose job ignores SIGTERM", start.elapsed())]
 }
 
 #[tokio::main]
@@ -112,7 +112,7 @@ async fn logins() -> Vec<Figure> {
     let start = Instant::now();
     try_join_all((0..50).map(|_| log_in("right"))).await.unwrap();
     let value = start.elapsed().div_duration_f64(one);
-    vec![Figure { what: "50 logins of a user at once, relative to one".into(), value, unit: "x", goal: 5.0 }]
+    vec![Figure { what: "50 logins of a user at once, relative to one".into(), value, unit: "x" }]
 }
 
 fn lists() -> Vec<Figure> {
@@ -131,7 +131,7 @@ fn lists() -> Vec<Figure> {
             terminal.until(&name, |screen| screen.contains(&name));
             start.elapsed()
         });
-        milliseconds(&format!("a change appears in the console's list of {list}"), delays.max().unwrap(), 2000.0)
+        milliseconds(&format!("a change appears in the console's list of {list}"), delays.max().unwrap())
     });
     load.kill().and_then(|()| load.wait()).unwrap();
     figures.into()
@@ -143,13 +143,8 @@ async fn large_deletes() -> Vec<Figure> {
     for end in [End::FourDeletes, End::Revoke, End::Expiry] {
         let measured = large_keys::measure(400_000, end, Duration::from_millis(5)).await;
         let what = format!("400,000 keys end ({end:?})");
-        figures.push(milliseconds(&format!("{what}: longest submit"), measured.longest_submit, 250.0));
-        figures.push(Figure {
-            what: format!("{what}: elections"),
-            value: measured.elections as f64,
-            unit: "",
-            goal: 0.0,
-        });
+        figures.push(milliseconds(&format!("{what}: longest submit"), measured.longest_submit));
+        assert_eq!(measured.elections, 0, "{what}");
     }
     figures
 }

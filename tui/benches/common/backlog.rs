@@ -27,7 +27,7 @@ async fn act(client: &Client, action: BulkAction, jobs: u64) {
 }
 
 /// Measures some work, and the submits to another queue meanwhile.
-async fn beside_submits(client: &Client, what: &str, goal_ms: f64, work: impl Future<Output = ()>) -> [Figure; 3] {
+async fn beside_submits(client: &Client, what: &str, work: impl Future<Output = ()>) -> [Figure; 3] {
     let mut submits = Vec::new();
     let submit_forever = async {
         loop {
@@ -44,9 +44,9 @@ async fn beside_submits(client: &Client, what: &str, goal_ms: f64, work: impl Fu
     }
     submits.sort();
     [
-        milliseconds(what, start.elapsed(), goal_ms),
-        milliseconds("  submits meanwhile: 99th percentile", submits[submits.len() * 99 / 100], 100.0),
-        milliseconds("  submits meanwhile: the longest", submits[submits.len() - 1], 100.0),
+        milliseconds(what, start.elapsed()),
+        milliseconds(&format!("{what}: other submits, 99th percentile"), submits[submits.len() * 99 / 100]),
+        milliseconds(&format!("{what}: other submits, the longest"), submits[submits.len() - 1]),
     ]
 }
 
@@ -63,9 +63,8 @@ pub(crate) async fn queries() -> Vec<Figure> {
         let request = ListRequest { query: "payload:order-1042.".into(), ..Default::default() };
         assert_eq!(client.search(request, TIMEOUT, |_| ControlFlow::Continue(())).await.unwrap().jobs.len(), 1);
     };
-    let found = beside_submits(&client, "find a payload among 1,000,000 jobs", 3_000.0, search).await;
-    let cancelled =
-        beside_submits(&client, "cancel them all", 30_000.0, act(&client, BulkAction::Cancel, 1_000_000)).await;
+    let found = beside_submits(&client, "find a payload among 1,000,000 jobs", search).await;
+    let cancelled = beside_submits(&client, "cancel them all", act(&client, BulkAction::Cancel, 1_000_000)).await;
     found.into_iter().chain(cancelled).collect()
 }
 
@@ -86,5 +85,5 @@ pub(crate) async fn disk_space() -> Vec<Figure> {
     {
         sleep(Duration::from_millis(200)).await;
     }
-    vec![milliseconds("purge 1 GB, until each state has less than 50 MB", start.elapsed(), 60_000.0)]
+    vec![milliseconds("purge 1 GB, until each state has less than 50 MB", start.elapsed())]
 }

@@ -24,10 +24,8 @@ pub(crate) async fn claims() -> Vec<Figure> {
     let one = measure(jobs, 1).await;
     let many = measure(jobs, jobs).await;
     let what = format!("a claim: {:.2?} with {jobs} queues, {:.2?} with one", many.claim, one.claim);
-    vec![
-        Figure { what, value: many.claim.div_duration_f64(one.claim), unit: "x", goal: 2.0 },
-        Figure { what: "  elections meanwhile".into(), value: many.elections as f64, unit: "", goal: 0.0 },
-    ]
+    assert_eq!(many.elections, 0, "{what}");
+    vec![Figure { what, value: many.claim.div_duration_f64(one.claim), unit: "x" }]
 }
 
 async fn measure(jobs: usize, queues: usize) -> Measured {

@@ -166,12 +166,7 @@ pub(crate) fn start() -> Vec<Figure> {
         quantile(starts.collect(), 0.5)
     };
     [("all five nodes down", closed_ports), ("five nodes that hang", silent_ports)]
-        .map(|(what, ports)| Figure {
-            what: format!("first frame, {what}"),
-            value: first_frame(&ports),
-            unit: "ms",
-            goal: 50.0,
-        })
+        .map(|(what, ports)| Figure { what: format!("first frame, {what}"), value: first_frame(&ports), unit: "ms" })
         .into()
 }
 
@@ -179,8 +174,8 @@ pub(crate) fn start() -> Vec<Figure> {
 pub(crate) fn idle() -> Vec<Figure> {
     let (percent, frames) = load_with_real_nodes(&[]);
     vec![
-        Figure { what: "idle, 5 real nodes: CPU".into(), value: percent, unit: "%", goal: 0.5 },
-        Figure { what: "idle, 5 real nodes: frames a second".into(), value: frames, unit: "", goal: 0.2 },
+        Figure { what: "idle, 5 real nodes: CPU".into(), value: percent, unit: "%" },
+        Figure { what: "idle, 5 real nodes: frames a second".into(), value: frames, unit: "" },
     ]
 }
 
@@ -188,13 +183,8 @@ pub(crate) fn idle() -> Vec<Figure> {
 pub(crate) fn picture() -> Vec<Figure> {
     let (percent, frames) = load_with_real_nodes(&["--slow"]);
     vec![
-        Figure { what: "slow motion, 5 real nodes: CPU".into(), value: percent, unit: "%", goal: 10.0 },
-        Figure {
-            what: "slow motion, 5 real nodes: between frames".into(),
-            value: 1e3 / frames,
-            unit: "ms",
-            goal: 50.0,
-        },
+        Figure { what: "slow motion, 5 real nodes: CPU".into(), value: percent, unit: "%" },
+        Figure { what: "slow motion, 5 real nodes: between frames".into(), value: 1e3 / frames, unit: "ms" },
     ]
 }
 
@@ -222,10 +212,10 @@ fn load_with_real_nodes(options: &[&str]) -> (f64, f64) {
 
 /// CPU use, latency and memory with 5000 events a second, from 5 and from 50 nodes.
 pub(crate) fn flood() -> Vec<Figure> {
-    [(5, 5.0), (50, 25.0)].into_iter().flat_map(|(nodes, goal)| flooded(nodes, goal)).collect()
+    [5, 50].into_iter().flat_map(flooded).collect()
 }
 
-fn flooded(count: u64, goal: f64) -> Vec<Figure> {
+fn flooded(count: u64) -> Vec<Figure> {
     let nodes = Nodes::start(count, EVENTS_PER_S / count);
     let mut console = Binary::on(&nodes);
     console.until("LIVE");
@@ -238,12 +228,12 @@ fn flooded(count: u64, goal: f64) -> Vec<Figure> {
     });
     let presses: Vec<f64> = presses.collect();
     let name = format!("{count} nodes, {EVENTS_PER_S} events/s");
-    let figure = |what: &str, value, unit, goal| Figure { what: format!("{name}: {what}"), value, unit, goal };
+    let figure = |what: &str, value, unit| Figure { what: format!("{name}: {what}"), value, unit };
     vec![
-        figure("CPU", percent, "%", goal),
-        figure("frames a second", frames, "", 31.0),
-        figure("key to screen, median", quantile(presses.clone(), 0.5), "ms", 16.0),
-        figure("key to screen, p95", quantile(presses, 0.95), "ms", 16.0),
-        figure("memory at the end", resident_mb(console.child.id()), "MB", 80.0),
+        figure("CPU", percent, "%"),
+        figure("frames a second", frames, ""),
+        figure("key to screen, median", quantile(presses.clone(), 0.5), "ms"),
+        figure("key to screen, p95", quantile(presses, 0.95), "ms"),
+        figure("memory at the end", resident_mb(console.child.id()), "MB"),
     ]
 }

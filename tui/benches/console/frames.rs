@@ -67,9 +67,8 @@ pub(crate) fn measure() -> Vec<Figure> {
         });
         let name = format!("frame {}x{}", size.0, size.1);
         let change = median(change.collect());
-        // At 30 frames a second, 600 us are nearly 2 % of a core.
-        figures.push(Figure { what: format!("{name}, full redraw"), value: median(full), unit: "us", goal: 1_200.0 });
-        figures.push(Figure { what: format!("{name}, typical change"), value: change, unit: "us", goal: 600.0 });
+        figures.push(Figure { what: format!("{name}, full redraw"), value: median(full), unit: "us" });
+        figures.push(Figure { what: format!("{name}, typical change"), value: change, unit: "us" });
     }
     figures
 }

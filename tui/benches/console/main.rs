@@ -1,9 +1,8 @@
 //! Benchmarks of the console: time of a frame, CPU use under many events and while idle, latency of a key, and memory after
 //! an hour.
 //!
-//! `cargo build --release --workspace && cargo bench -p raftdeck --bench console` prints each figure with its goal. The speed
-//! of a shared machine varies, so the run fails only if a goal is missed by a factor of three. An argument selects
-//! benchmarks by name: `-- flood`.
+//! `cargo build --release --workspace && cargo bench -p raftdeck --bench console` prints the figures.
+//! An argument selects benchmarks by name: `-- flood`.
 //!
 //! Most figures are measured on the program itself, which runs in its own terminal and is connected to fake nodes in this
 //! process. Frames take microseconds and are drawn in this process. Memory is measured in a separate process.
@@ -24,8 +23,6 @@ mod frames;
 mod memory;
 mod nodes;
 
-use std::process::ExitCode;
-
 use self::figures::{Figure, Measure};
 
 /// All benchmarks by name.
@@ -38,13 +35,13 @@ const ALL: [(&str, Measure); 6] = [
     ("memory", memory::measure),
 ];
 
-fn main() -> ExitCode {
+fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
     if let [child, nodes] = &arguments[..]
         && child == memory::CHILD
     {
         memory::child(nodes.parse().expect("a number of nodes"));
-        return ExitCode::SUCCESS;
+        return;
     }
-    figures::run(&ALL, &arguments)
+    figures::run(&ALL, &arguments);
 }

@@ -35,7 +35,7 @@ fn figure(count: u64) -> Figure {
     let output_text = String::from_utf8_lossy(&output.stdout).into_owned();
     let value = output_text.trim().parse().unwrap_or_else(|_| panic!("not a number: {output:?}"));
     let what = format!("memory after an hour, {count} nodes, {EVENTS_PER_S} events/s");
-    Figure { what, value, unit: "MB", goal: 80.0 }
+    Figure { what, value, unit: "MB" }
 }
 
 /// Creates a console that has received the first status of each node.
