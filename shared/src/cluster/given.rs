@@ -8,7 +8,6 @@
 //!
 //! What other nodes and clients must know, such as the addresses of the nodes, is in the file alone.
 
-use serde::Deserialize as _;
 use toml::{Table, Value};
 
 use super::ClusterFile;
@@ -98,7 +97,8 @@ impl Given {
         let (table, name) = self.place();
         let node = file.node(node).map(|node| i64::try_from(node.id.0).unwrap_or(i64::MAX));
         let read = |value: Value| {
-            let mut all = Table::try_from(file).expect("a cluster file is a table");
+            // Through text, so that the settings need no second serializer and deserializer, which are much code.
+            let mut all: Table = file.to_toml().parse().expect("a cluster file is a table");
             let place = if OF_NODE.contains(&self.option) {
                 let nodes = all.get_mut("nodes").and_then(Value::as_array_mut).into_iter().flatten();
                 nodes.filter_map(Value::as_table_mut).find(|entry| entry["id"].as_integer() == node)
@@ -108,7 +108,7 @@ impl Given {
                 Some(&mut all)
             };
             place.into_iter().for_each(|place| drop(place.insert(name.clone(), value.clone())));
-            ClusterFile::deserialize(all).map_err(|error| error.message().trim().to_owned())
+            ClusterFile::from_toml_unchecked(&all.to_string()).map_err(|error| error.message().trim().to_owned())
         };
         // Paths and addresses have no quotes here. A path may look like a number.
         let text = read(Value::String(self.value.clone()));

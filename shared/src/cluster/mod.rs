@@ -405,6 +405,12 @@ impl ClusterFile {
         toml::to_string(self).expect("a cluster file has no value that TOML cannot hold")
     }
 
+    /// Reads the settings without checking their rules. Other crates call this, so that the parser is compiled once.
+    #[doc(hidden)]
+    pub fn from_toml_unchecked(text: &str) -> Result<ClusterFile, toml::de::Error> {
+        toml::from_str(text)
+    }
+
     /// Finds a node by its name or its id.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&NodeEntry> {

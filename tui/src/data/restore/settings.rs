@@ -15,7 +15,8 @@ use crate::cluster::cert;
 
 /// Returns the cluster file in a backup. One of format 1 has none.
 pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
-    let parsed = (!header.cluster_file.is_empty()).then(|| toml::from_str(&header.cluster_file)).transpose();
+    let parsed =
+        (!header.cluster_file.is_empty()).then(|| ClusterFile::from_toml_unchecked(&header.cluster_file)).transpose();
     parsed.map_err(|error: toml::de::Error| {
         let why = plain(error.message());
         format!("the settings in the backup cannot be read: {why}; --drop-settings restores without them")
