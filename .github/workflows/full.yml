@@ -1,15 +1,14 @@
 name: Slow checks
 
 on:
+  push:
+    branches: [main]
   schedule:
     - cron: "17 2 * * 0"
   workflow_dispatch:
 
 permissions:
   contents: read
-
-env:
-  RAFTDECK_NO_SKIPS: "1"
 
 jobs:
   list:
@@ -20,16 +19,45 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/tools
+      # A push runs the parts whose inputs have changed. `run` has its own workflow, and the next job is `install`.
       - id: list
-        run: echo "parts=$(.ci/full --list | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+        run: |
+          parts=$(.ci/full --list "$SELECTION" | jq --raw-input --null-input --compact-output '[inputs] - ["tools", "cache", "run", "install"]')
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+        env:
+          SELECTION: ${{ github.event_name == 'push' && '--changed' || '--all' }}
 
-  # One job for each part, because together they take longer than a job may.
-  part:
+  build:
     needs: list
+    if: needs.list.outputs.parts != '[]'
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/tools
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/raftdeck/releases/*.*.*
+          key: releases-${{ hashFiles('tui/tests/released/commits.txt') }}
+      - run: .ci/full cache install && tar -cf binaries.tar -C "$(.ci/results)" bin
+      - uses: actions/upload-artifact@v5
+        with:
+          name: binaries
+          path: binaries.tar
+
+  # One job for each part, because together they take longer than a job may. All test the same binaries.
+  part:
+    needs: [list, build]
     runs-on: ubuntu-24.04
     # The parts need Debian and root, except those that use the Docker engine of the runner.
     container:
-      image: ${{ matrix.part != 'containers' && matrix.part != 'teams' && 'rust:bookworm' || '' }}
+      image: ${{ !contains(fromJSON('["containers", "full-nodes", "teams"]'), matrix.part) && 'rust:bookworm' || '' }}
       options: --privileged --init --shm-size 8g
     timeout-minutes: 360
     strategy:
@@ -42,6 +70,19 @@ jobs:
           fetch-depth: 0 # The upgrades build earlier releases.
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - run: .ci/full "$PART"
+      - uses: actions/cache/restore@v4
+        with:
+          path: ~/.cache/raftdeck/releases/*.*.*
+          key: releases-${{ hashFiles('tui/tests/released/commits.txt') }}
+      - uses: actions/download-artifact@v5
+        with:
+          name: binaries
+          path: target
+      # The budgets of these parts do not include what `cache` and `run` would have built before them.
+      - if: matrix.part == 'semver'
+        run: .ci/full cache
+      - if: contains(fromJSON('["clients", "store", "ignored", "large-clusters"]'), matrix.part)
+        run: cargo test --workspace --locked --no-run
+      - run: tar -xf target/binaries.tar -C target && RAFTDECK_BIN=target/bin .ci/full "$PART"
         env:
           PART: ${{ matrix.part }}

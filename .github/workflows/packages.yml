@@ -21,6 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0 # `cargo install --git` cannot fetch from a shallow clone.
           persist-credentials: false
       - name: Compare the tag with the versions
         run: |

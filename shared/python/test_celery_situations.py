@@ -1,7 +1,7 @@
 """One table of what may happen to a worker while it runs the first task of a chain.
 
 By default a few rows run. With `ALL_SITUATIONS=1` all do, for each pool, with early and late acks. Each then
-also runs with the workers of the last two releases, and on Redis, and today's package must do no more harm than any.
+also runs with the workers of two earlier releases, and on Redis, and today's package must do no more harm than any.
 """
 
 import itertools

@@ -7,7 +7,7 @@ runs:
       run: |
         as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
         as_root apt-get update -qq
-        as_root apt-get install -y -qq --no-install-recommends tmux etcd-client jq shellcheck python3-venv systemd iproute2 nftables nodejs
+        as_root apt-get install -y -qq --no-install-recommends tmux etcd-client jq shellcheck python3-venv systemd iproute2 iptables nodejs
         git config --global --add safe.directory "$PWD"
         version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
         rustup toolchain install "$version" --profile minimal --component clippy,rustfmt

@@ -39,7 +39,9 @@ external = true
 
 
 def port(node, kind):
-    return PORTS[kind] + int(node[1:])
+    """Each worker of pytest-xdist has its own ports, and so its own firewall rules."""
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    return PORTS[kind] + 400 * worker + int(node[1:])
 
 
 class Stage(Cluster):

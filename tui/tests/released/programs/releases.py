@@ -1,5 +1,6 @@
-"""The releases, as `.ci/release` builds them. `.ci/full upgrades` runs the tests of this folder."""
+"""The releases, as `.ci/release` builds them. The variable RELEASES selects some of them."""
 
+import os
 import re
 import subprocess
 from contextlib import contextmanager
@@ -10,10 +11,16 @@ import pytest
 from local_cluster import ROOT
 
 RECORDS = ROOT / "tui/tests/released"
-ALL = [line.split()[0] for line in (RECORDS / "commits.txt").read_text().splitlines()]
+RECORDED = [line.split()[0] for line in (RECORDS / "commits.txt").read_text().splitlines()]
+SELECTED = os.environ.get("RELEASES", "").split() or RECORDED
+
+
+def since(first):
+    return [release for release in RECORDED[RECORDED.index(first) :] if release in SELECTED]
+
 
 # Release 0.1.0 has no library for users.
-WITH_LIBRARIES = ALL[1:]
+WITH_LIBRARIES = since("0.2.0")
 
 each_number_of_groups = pytest.mark.parametrize("groups", ["1", "4"])
 

@@ -9,7 +9,7 @@ import pytest
 from local_cluster import BIN
 from programs import Programs
 from raftdeck import groups as routing
-from releases import ALL, each_number_of_groups, run, source
+from releases import SELECTED, each_number_of_groups, run, source
 
 
 @dataclass
@@ -74,7 +74,7 @@ def with_groups(commands, count):
 
 
 @each_number_of_groups
-@pytest.mark.parametrize(("release", "page"), [(release, page) for release in ALL for page in pages(release)])
+@pytest.mark.parametrize(("release", "page"), [(release, page) for release in SELECTED for page in pages(release)])
 def test_the_commands_of_a_page(release, page, groups):
     written = commands_of(release, page)
     commands = written if groups == "1" else with_groups(written, int(groups))
@@ -97,7 +97,7 @@ def test_the_commands_of_a_page(release, page, groups):
         assert outputs <= set(transcript.splitlines())
 
 
-@pytest.mark.parametrize("release", ALL)
+@pytest.mark.parametrize("release", SELECTED)
 def test_the_cluster_files(release):
     files = list(source(release).glob("config/**/cluster.toml"))
     assert files

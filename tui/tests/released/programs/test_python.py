@@ -7,7 +7,7 @@ from functools import cache
 
 import pytest
 from local_cluster import BIN, ROOT, TIMEOUT, until
-from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, run, running, source
+from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, run, running, since, source
 
 each_release = pytest.mark.parametrize("release", WITH_LIBRARIES)
 each_package = pytest.mark.parametrize("package", ["released", "today"])
@@ -72,7 +72,7 @@ def test_the_released_tests_of_the_worker(release, package, tmp_path):
     run(sys.executable, "-m", "pytest", "-k", selection, cwd=tmp_path, env=environment(release, package, **settings))
 
 
-@pytest.mark.parametrize("release", WITH_LIBRARIES[1:])
+@pytest.mark.parametrize("release", since("0.3.0"))
 @each_package
 @each_number_of_groups
 def test_the_example_of_celery(release, package, groups, own_cluster):
@@ -98,6 +98,7 @@ def test_a_loop_over_the_groups_works_with_sessions_that_need_a_group(release, o
     assert run(sys.executable, "-c", event, own_cluster.addresses(), env=environment(release, "today")) == "0\n"
 
 
+@pytest.mark.skipif("0.2.0" not in WITH_LIBRARIES, reason="does not apply: 0.2.0 is not selected")
 def test_without_that_setting_the_node_warns_of_the_package_of_0_2_0(own_cluster):
     own_cluster.up("--nodes", "3", "--groups", "4")
     assert loop_over_groups(own_cluster, "0.2.0", "today") == "4 True\n"

@@ -5,14 +5,14 @@ import subprocess
 
 import pytest
 from local_cluster import TIMEOUT
-from releases import ALL, programs
+from releases import SELECTED, programs
 
 
 def contents(folder):
     return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
-@pytest.mark.parametrize("release", ALL)
+@pytest.mark.parametrize("release", SELECTED)
 @pytest.mark.parametrize("groups", [1, 4])
 @pytest.mark.parametrize("end", ["down", "kill n1 --hard"])
 def test_an_older_node_refuses_newer_data(own_cluster, release, groups, end):

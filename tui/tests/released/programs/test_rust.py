@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from local_cluster import BIN, ROOT, TIMEOUT, until
-from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, programs, run, running, source
+from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, programs, run, running, since, source
 
 each_release = pytest.mark.parametrize("release", WITH_LIBRARIES)
 
@@ -60,7 +60,7 @@ def test_the_example_of_a_sharded_store(release, tmp_path):
     assert "all read back" in run(sys.executable, example / "load.py", tmp_path, "--cases", "A4", "--rows", "2000")
 
 
-@pytest.fixture(scope="module", params=WITH_LIBRARIES[1:])
+@pytest.fixture(scope="module", params=since("0.3.0"))
 def guide(request, tmp_path_factory):
     """The programs of the guide, which exists from 0.3.0 on."""
     folder = tmp_path_factory.mktemp("guide")

@@ -8,12 +8,12 @@ from functools import cache
 
 import pytest
 from local_cluster import ROOT
-from releases import RECORDS, WITH_LIBRARIES, run, source
+from releases import RECORDS, run, since, source
 
-CRATES = ["raftdeck-shared", "raftdeck-types"]
+# The first release of each crate.
+CRATES = {"raftdeck-shared": "0.2.0", "raftdeck-types": "0.3.0"}
 
-# Release 0.2.0 has only the first crate.
-RELEASED = [("0.2.0", "raftdeck-shared"), *((release, crate) for release in WITH_LIBRARIES[1:] for crate in CRATES)]
+RELEASED = [(release, crate) for crate, first in CRATES.items() for release in since(first)]
 
 # Users build messages and settings with `..Default::default()`, so these may gain fields.
 MAY_GAIN_FIELDS = re.compile(r"shared/src/(generated/|cluster/|worker/mod\.rs)")
