@@ -1,6 +1,6 @@
 # An image with Raftdeck, the libraries that it needs, the public certificate authorities, and nothing else. Build it in the root of the repository:
-#   cargo build --profile dist -p raftdeck -p raftdeck-node
-#   docker build --build-arg PROFILE=dist --tag raftdeck --file config/container/Dockerfile .
+#   cargo build --release -p raftdeck -p raftdeck-node
+#   docker build --tag raftdeck --file config/container/Dockerfile .
 # PROFILE is the folder of the binaries in target/. BASE must be as new as the system on which they were built.
 ARG BASE=debian:stable-slim
 FROM ${BASE} AS files

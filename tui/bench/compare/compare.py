@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures Raftdeck side by side with etcd, RabbitMQ and NATS, and writes docs/performance.md. Linux only.
 
-It installs the other systems into target/compare, and builds the programs with `--profile dist` unless RAFTDECK_BIN
+It installs the other systems into target/compare, and builds the programs with `--release` unless RAFTDECK_BIN
 names a folder that has them.
 """
 

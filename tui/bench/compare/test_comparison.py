@@ -151,7 +151,7 @@ def test_a_caption_names_only_another_machine(tmp_path: Path) -> None:
 
 
 def test_only_a_folder_of_cargo_tells_the_profile(tmp_path: Path) -> None:
-    assert tools.profile(None) == "dist"
+    assert tools.profile(None) == "release"
     assert tools.profile(tmp_path / "release") == "release"
     assert tools.profile(tmp_path / "bin") is None
 

@@ -126,7 +126,7 @@ fn warn_if_unoptimized(view: &View) {
         nodes.map(|row| row.name()).chain(cfg!(debug_assertions).then(|| "bench".into())).collect();
     if !names.is_empty() {
         eprintln!(
-            "warning: not optimized, so these figures are far too slow: {}; build with --release or --profile dist",
+            "warning: not optimized, so these figures are far too slow: {}; build with --release",
             names.join(", ")
         );
     }

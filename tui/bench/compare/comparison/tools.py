@@ -42,8 +42,8 @@ def programs(given: Word | None, needs_store: bool) -> Path:
     """Returns a folder with Raftdeck's programs. If none is given, it builds them."""
     if not given:
         targets = ["--bins", "--example", "sharded_store"] if needs_store else ["--bins"]
-        run("cargo", "build", "--workspace", "--locked", "--profile", "dist", "--target-dir", "target", *targets)
-    folder = Path(given or ROOT / "target/dist").resolve()
+        run("cargo", "build", "--workspace", "--locked", "--release", "--target-dir", "target", *targets)
+    folder = Path(given or ROOT / "target/release").resolve()
     for name in ["raftdeck", "raftdeck-node", *(["examples/sharded_store"] if needs_store else [])]:
         if not (folder / name).is_file():
             raise Failure(f"expected the program {name} in {folder}")
@@ -52,7 +52,7 @@ def programs(given: Word | None, needs_store: bool) -> Path:
 
 def profile(given: Word | None) -> str | None:
     """Returns the profile of these programs, if their folder has the name that Cargo gave it."""
-    name = Path(given).resolve().name if given else "dist"
+    name = Path(given).resolve().name if given else "release"
     return name if name in ("dist", "release", "debug") else None
 
 
