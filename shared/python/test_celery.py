@@ -69,6 +69,11 @@ def test_workflows():
         assert workflow.delay().get(timeout=TIMEOUT) == result, workflow
 
 
+def test_a_chord_waits_for_a_slow_part_beside_a_nested_group():
+    header = [add.s(1, 1) | group(add.s(1), add.s(2)), add.s(4, 4).set(countdown=3)]
+    assert chord(header, note.s()).delay().get(timeout=TIMEOUT) == [[3, 4], 8]
+
+
 def test_a_chord_fails_with_its_part():
     with pytest.raises((ChordError, TypeError), match="unsupported operand"):
         (result := chord([add.s(1, 1), add.s(1, "a")], total.s()).delay()).get(TIMEOUT)

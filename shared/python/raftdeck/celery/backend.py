@@ -253,6 +253,10 @@ class Backend(KeyValueStoreBackend):
                 chord.renew()
                 return
             shape = chord.get(b"/shape")
+            # When a nested group starts, Celery 5.3 overwrites the size of the chord with that of the group.
+            if shape and counts.parts < _size(self.decode(shape)) + counts.added:
+                chord.renew()
+                return
             parts = [self.decode(value) for value in chord.parts()]
         except (Expired, EncodeError, Refused) as cause:
             if chord.get(b".ended") is None:
@@ -325,6 +329,10 @@ def _is_redelivered(request: Any) -> bool:
 
 def _shape(result: Any) -> Any:
     return [_shape(part) for part in result.results] if isinstance(result, GroupResult) else result.id
+
+
+def _size(shape: Any) -> int:
+    return sum(map(_size, shape)) if isinstance(shape, list) else 1
 
 
 def _filled(shape: Any, results: dict[str, Any]) -> Any:
