@@ -88,6 +88,18 @@ fn a_leader_stays_if_all_links_are_slow() {
 }
 
 #[test]
+fn a_leader_stays_if_all_links_become_slow_again_and_again() {
+    let (mut cluster, leader) = elect(3);
+    let term = cluster.replica(leader).unwrap().raft().term();
+    let all = cluster.ids();
+    for calm_steps in 14..18 {
+        load(&mut cluster, &all, 24);
+        load(&mut cluster, &[], calm_steps);
+    }
+    assert_eq!(cluster.replica(leader).unwrap().raft().term(), term);
+}
+
+#[test]
 fn a_leader_stays_if_its_link_is_slow_only_for_a_moment() {
     let (mut cluster, leader) = elect(3);
     load(&mut cluster, &[leader], 8);

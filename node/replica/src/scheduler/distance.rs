@@ -26,6 +26,10 @@ const PING_FOR_MS: u64 = 10_000;
 /// The round trip to a peer is the median of this many samples.
 const SAMPLES: usize = 5;
 
+/// A node is distant after this many rounds of pings in a row have said so. When all links change at once, the voters notice that
+/// in different rounds.
+const DISTANT_ROUNDS_MIN: u64 = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct Distance {
     /// The entry whose commit this leader is timing, and since when.
@@ -39,7 +43,7 @@ pub(super) struct Distance {
     helps_until_ms: u64,
     next_ping_ms: u64,
     peers: BTreeMap<NodeId, Peer>,
-    is_distant: bool,
+    distant_rounds: u64,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +55,7 @@ struct Peer {
 
 impl Distance {
     pub(super) fn is_distant(&self) -> bool {
-        self.is_distant
+        self.distant_rounds >= DISTANT_ROUNDS_MIN
     }
 
     /// Whether a peer has answered enough pings, and says that its links to a majority are fast.
@@ -68,11 +72,12 @@ impl Distance {
         self.peers.retain(|_, peer| cx.now_ms - peer.answered_ms <= PING_EVERY_MS + 2 * cx.election_ms());
 
         // The gap between the two limits keeps leadership from moving back and forth over a link that is close to one of them.
-        let limit_ms = if self.is_distant { fast_ms(cx) } else { slow_ms(cx) };
+        let limit_ms = if self.is_distant() { fast_ms(cx) } else { slow_ms(cx) };
         let suspects = cx.now_ms < self.suspects_until_ms;
         let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
-        self.is_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms);
-        if self.is_distant {
+        let seems_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms);
+        self.distant_rounds = if seems_distant { self.distant_rounds + 1 } else { 0 };
+        if seems_distant {
             self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
         }
 
