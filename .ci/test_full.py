@@ -92,13 +92,16 @@ def test_a_part_with_inputs_is_due_until_it_has_passed_with_them():
     assert "rare" not in full("--list", "--changed")[1]
     assert full("rare", rare="exit 1")[0] == 1
     assert "rare" in full("--changed")[2]
-    Path("input").write_text("2")
-    assert "rare" in full("--changed")[2]
+    for changed in ["input", ".ci/part", ".ci/passed/rare"]:
+        Path(changed).write_text(Path(changed).read_text().strip() + " ")
+        assert "rare" in full("--changed")[2], changed
 
 
 def test_a_part_that_hangs_is_not_run_and_leaves_no_process():
+    Path(".ci/passed/hangs").touch()
     code, output, _ = full("hangs", hangs=DAEMON)
     assert code == 1 and "hangs: not run: it was stopped after twice its budget" in output
+    assert not Path(".ci/passed/hangs").exists()
     until(daemon_has_ended)
 
 
