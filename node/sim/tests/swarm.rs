@@ -38,6 +38,15 @@ fn a_seed_keeps_serving_with_slow_links_at_a_leader() {
     assert!(outcome.counts.faults.contains_key("lasting-slow-link"), "{:?}", outcome.counts);
 }
 
+/// A leader with a corrupt disk cannot give a claimed job back, which costs the job an attempt.
+#[test]
+fn a_claim_whose_unreadable_jobs_stay_leased_has_an_unknown_outcome() {
+    let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    let outcome = run_seed(80_200_064, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed 80200064 --seconds 12");
+    assert!(outcome.counts.faults.contains_key("lasting-corrupt-disk"), "{:?}", outcome.counts);
+}
+
 #[test]
 fn seeds_make_requests_that_span_groups() {
     let options = SwarmOptions { seconds: 1, nodes: Some(3), groups: 3, only: None, transcript: false };

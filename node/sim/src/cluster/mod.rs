@@ -143,6 +143,8 @@ struct Up {
     is_asked_to_change: bool,
     /// Unanswered operations of the state machine.
     tickets: BTreeSet<Ticket>,
+    /// The replies to claims whose unreadable jobs are being given back.
+    held_claims: BTreeMap<Ticket, raftdeck_replica::group::Outcome<raftdeck_jobs::Reply>>,
     departures: leaving::Departures,
     /// Unanswered `Steer` requests.
     steering: BTreeSet<Ticket>,

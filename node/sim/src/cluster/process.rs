@@ -132,6 +132,7 @@ impl Cluster {
             is_recovering: false,
             is_asked_to_change: false,
             tickets: BTreeSet::new(),
+            held_claims: Default::default(),
             departures: Default::default(),
             steering: BTreeSet::new(),
             paused: None,

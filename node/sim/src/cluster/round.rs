@@ -126,24 +126,40 @@ impl Cluster {
         }
         if let Some(up) = self.up_mut(id) {
             up.tickets.remove(&ticket);
+            if let Some(claimed) = up.held_claims.remove(&ticket) {
+                self.happened(ClusterEvent::Answered(ticket, reply.is_ok().then_some(claimed)));
+                return Ok(());
+            }
         }
         if reply.as_ref().is_ok_and(|applied| matches!(applied.reply, group::Reply::Keys(_))) {
             return Ok(());
         }
         let mut reply = reply.map(Applied::of_jobs);
-        if let Ok(Applied { reply: Reply::Claimed(jobs), .. }) = &mut reply {
-            self.add_payloads(id, jobs);
-        }
+        let unread = match &mut reply {
+            Ok(Applied { reply: Reply::Claimed(jobs), .. }) => self.add_payloads(id, jobs),
+            _ => Vec::new(),
+        };
         self.check_reply(&reply)?;
         if let Some(up) = self.up_mut(id) {
             up.departures.check(ticket, reply.as_ref().ok())?;
         }
-        self.happened(ClusterEvent::Answered(ticket, Some(reply)));
+        if unread.is_empty() {
+            self.happened(ClusterEvent::Answered(ticket, Some(reply)));
+            return Ok(());
+        }
+        // As in a server, the reply waits until these jobs are back in their queues. If that fails, its outcome is unknown.
+        let up = self.up_mut(id).expect("the node is up");
+        if up.scheduler.request(ticket, Proposal::of(give_back(&unread)).into()).is_ok() {
+            up.tickets.insert(ticket);
+            up.held_claims.insert(ticket, reply);
+        } else {
+            self.happened(ClusterEvent::Answered(ticket, None));
+        }
         Ok(())
     }
 
-    /// Reads the payloads of cold jobs. Unlike a server, it does not wait for the repair of a corrupt one.
-    fn add_payloads(&mut self, id: NodeId, jobs: &mut Vec<ClaimedJob>) {
+    /// Reads the payloads of cold jobs, and takes out the jobs without one. Unlike a server, it does not wait for a repair.
+    fn add_payloads(&mut self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Vec<ClaimedJob> {
         let mut requests = Vec::new();
         for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
             match self.nodes[&id].disk.job(job.id) {
@@ -152,14 +168,11 @@ impl Cluster {
                 Ok(None) | Err(_) => {}
             }
         }
-        let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
-        if !unread.is_empty() {
-            requests.push(Proposal::of(give_back(&unread)).into());
-        }
         for request in requests {
             // The repair of an old corruption is refused at once, and goes on all the same.
             let _ = self.up_mut(id).expect("the node is up").scheduler.request(Ticket::OWN, request);
         }
+        jobs.extract_if(.., |job| job.absent.is_some()).collect()
     }
 
     /// Adds an absent value, as a node does for a client. Returns false if it cannot.
