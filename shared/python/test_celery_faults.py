@@ -11,7 +11,6 @@ from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
 from celery_workers import Application, children, other_app
 from kombu import Exchange, Queue
-from kombu.exceptions import EncodeError
 from local_cluster import TIMEOUT, until
 from raftdeck import Client, Refused, Unknown, keys_pb2, wire
 from raftdeck.celery import broadcasts, framing, housekeeping, messages, repeats
@@ -359,19 +358,6 @@ def test_a_time_limit_holds_while_the_cluster_stalls(own_cluster, cleanup):
     finally:
         os.kill(pid, signal.SIGCONT)
     until(result.failed)
-
-
-def test_results_beyond_their_quota_fail_and_leave_room_for_locks(cleanup):
-    small = cleanup.enter_context(TemporaryNode("[keys]\nstore_mb = 1"))
-    own = cleanup.enter_context(Application(small.url))
-    own.start()
-    results = [own.task("text", 30_000).delay() for _ in range(40)]
-    with pytest.raises(EncodeError, match="celery_percent"):
-        results[-1].get(TIMEOUT)
-    total = chord([own.task("add", 1, 1)] * 2, own.task("total")).delay()
-    until(total.failed)
-    with small.client.lock("other"):
-        assert own.app.control.ping(["w0@test"], timeout=TIMEOUT)
 
 
 def test_a_chord_outlasts_results_or_fails_with_an_error(application):

@@ -171,19 +171,22 @@ def test_a_terminated_run_leaves_its_chord_to_the_retry(raftdeck_node):
         assert callback.get(TIMEOUT) == "x"
 
 
-@pytest.mark.parametrize("loses_machine", [False, True])
-def test_the_success_of_another_job_with_the_same_task_id_does_not_count(raftdeck_node, loses_machine):
+def test_the_success_of_another_job_with_the_same_task_id_does_not_end_the_wait(raftdeck_node):
     with Site(raftdeck_node) as site:
         worker = site.start("-c", "2")
         job = site.running(site.task("hold", task_id="reused").delay())
         assert site.task("add", 1, 1, task_id="reused").delay().get(TIMEOUT) == 2
-        if loses_machine:
-            site.kill(worker)
-            site.start()
-            assert site.is_postponed(job)
-        else:
-            os.kill(site.processes_of(job)[0], signal.SIGKILL)
-            assert site.client.wait(job, TIMEOUT).state == wire.JOB_STATE_DISCARDED
+        site.kill(worker)
+        site.start()
+        assert site.is_postponed(job)
+
+
+def test_a_process_that_dies_after_the_success_of_its_retry_does_not_repeat_the_chain(raftdeck_node):
+    with Site(raftdeck_node, is_late=True) as site:
+        site.start("-c", "2")
+        last = (site.task("dies_after_its_retry") | site.task("add", 1, 1, immutable=True)).delay()
+        until(lambda: not site.client.count("unfinished"))
+        assert (site.runs(), site.client.count("completed")) == (["effect", last.id], 3)
 
 
 def test_a_process_that_dies_after_its_success_completes_its_job(raftdeck_node):

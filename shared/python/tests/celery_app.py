@@ -55,6 +55,10 @@ def note_shutdown():
 if app.conf.get("note_shutdown"):
     app.loader.on_worker_shutdown = note_shutdown
 
+if lacking := app.conf.get("request_lacks"):
+    delattr(Request, lacking)
+    app.backend.as_uri()  # as the banner of a worker that is not quiet
+
 
 def record(name):
     """Notes a run in the file `RUNS`, with its process and its job."""
@@ -186,6 +190,16 @@ def exits():
 @app.task(after_return=lambda *_: os._exit(1))
 def dies_after_success():
     pass
+
+
+@app.task(bind=True)
+def dies_after_its_retry(self):
+    if not (self.request.retries or self.request.delivery_info["redelivered"]):
+        self.retry(countdown=0, throw=False)
+        while not self.AsyncResult(self.request.id).successful():
+            time.sleep(0.05)
+        os._exit(1)
+    record("effect")
 
 
 class Answering(Task):

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from celery import states
+from celery import signals, states
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
 from celery.exceptions import ChordError
@@ -24,8 +24,8 @@ from ..errors import NotDone, Refused, Unknown
 from ..leases import logger
 from ..steps import time_left
 from ..values import cut
-from . import context, messages, running
-from .chords import Chord, Expired
+from . import context, messages, private_names, room, running
+from .chords import Chord, Counts, Expired
 from .repeats import Sender, task_ids
 from .settings import Settings
 from .store import FINAL, NOTICE, OPEN, store_of, value_of
@@ -39,6 +39,10 @@ NOTICE_BYTES_MAX = 300  # of its error
 TIMEOUT = 60.0  # seconds
 FIRST_PAUSE = 0.005  # while it waits for a result
 LAST_READ_MAX = 5.0  # beyond the timeout of that wait
+
+
+class NoRoom(EncodeError):
+    """The cluster has refused a value that may fit later."""
 
 
 class Backend(KeyValueStoreBackend):
@@ -87,7 +91,7 @@ class Backend(KeyValueStoreBackend):
 
     def set(self, key: bytes, value: bytes | str) -> None:
         with _within_quota():
-            self._store.put(self._full(key), _stored(value), self.expires)
+            room.write(partial(self._store.put_marked, self._full(key), _checked(value), self.expires), OPEN)
 
     def delete(self, key: bytes) -> None:
         self._store.call(pb.DeleteRangeRequest(key=self._full(key)))
@@ -127,7 +131,7 @@ class Backend(KeyValueStoreBackend):
         try:
             self._store_meta(key, task_id, meta, FINAL if state == states.SUCCESS else OPEN)
         except EncodeError as error:
-            if state == states.SUCCESS:
+            if state == states.SUCCESS and not (request and isinstance(error, NoRoom)):
                 raise  # Celery records this as the failure of the task.
             logger.error("cannot store the state %s of the task %s: %s", state, task_id, error)
             if state in states.PROPAGATE_STATES:
@@ -136,14 +140,20 @@ class Backend(KeyValueStoreBackend):
         return result
 
     def _store_meta(self, key: bytes, task_id: str, meta: dict[str, Any], mark: bytes) -> None:
-        value = _stored(self.encode({**meta, "task_id": str(task_id)}), mark)
+        value = _checked(self.encode({**meta, "task_id": str(task_id)}))
         is_final = pb.Compare(key=key, target=pb.Compare.VALUE, result=pb.Compare.GREATER, value=FINAL)
 
-        def request(lease: int) -> pb.TxnRequest:
-            return pb.TxnRequest(compare=[is_final], failure=[keys.put(key, value, lease)])
+        def put(mark: bytes) -> None:
+            def request(lease: int) -> pb.TxnRequest:
+                return pb.TxnRequest(compare=[is_final], failure=[keys.put(key, mark + value, lease)])
+
+            self._store.write(request, self.expires)
 
         with _within_quota():
-            self._store.write(request, self.expires)
+            if mark == FINAL:
+                room.write(put, mark, may_give_up=True)
+            else:
+                put(mark)
 
     def _brief(self, failure: Any) -> Any:
         """Returns an encoded exception that is small enough for a notice."""
@@ -225,28 +235,23 @@ class Backend(KeyValueStoreBackend):
         chord.begin()
         # A generator is not unrolled here, because its tasks are to start while it runs. Celery wraps it in a subclass.
         if type(parts) in (list, tuple) and any(isinstance(part, GroupResult) for part in parts):
-            chord.set(b"/shape", _stored(self.encode([_shape(part) for part in parts]), NOTICE))
+            chord.set(b"/shape", _checked(self.encode([_shape(part) for part in parts])))
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         with _within_quota():
-            self._chord(group_id).set(b"/size", _stored(self.encode(chord_size), NOTICE))
+            self._chord(group_id).set(b"/size", _checked(self.encode(chord_size)))
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
-        self._chord(group_id).count(b"/added", result.id, b"", replaces=False, has_begun=False)
+        chord = self._chord(group_id)
+        room.write(lambda _: chord.count(b"/added", result.id, b"", replaces=False, has_begun=False), NOTICE)
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group):
             return
         chord = self._chord(request.group, request)
         part = [getattr(request, "group_index", None), request.id, state, self.encode_result(result, state)]
-        receipt = messages.receipt(request)
-        has_begun = bool(receipt) and messages.BEGUN_BY_0_3 not in receipt
         try:
-            value = _stored(self.encode(part))
-            # A failed part that is retried in time saves its chord. The request then has the value twice.
-            replaces = state == states.SUCCESS and _is_redelivered(request) and 2 * len(value) < VALUE_BYTES_MAX
-            with _within_quota():
-                counts = chord.count(b"/parts", request.id, value, replaces=replaces, has_begun=has_begun)
+            counts = _count_part(chord, request, state, _checked(self.encode(part)))
             if not counts:
                 return
             if counts.size is None or counts.parts < self.decode(counts.size) + counts.added:
@@ -300,6 +305,20 @@ class Backend(KeyValueStoreBackend):
             self.chord_error_from_stack(callback, error)
 
 
+def _count_part(chord: Chord, request: Any, state: str, value: bytes) -> Counts | None:
+    """A part that has failed does not wait for room, because its chord fails either way."""
+    receipt = messages.receipt(request)
+    has_begun = bool(receipt) and messages.BEGUN_BY_0_3 not in receipt
+    # A failed part that is retried in time saves its chord. The request then has the value twice.
+    replaces = state == states.SUCCESS and _is_redelivered(request) and 2 * len(value) < VALUE_BYTES_MAX
+
+    def count(mark: bytes) -> Counts | None:
+        return chord.count(b"/parts", request.id, mark + value, replaces=replaces, has_begun=has_begun)
+
+    with _within_quota():
+        return count(OPEN) if state in states.PROPAGATE_STATES else room.write(count, OPEN)
+
+
 @contextmanager
 def _within_quota() -> Iterator[None]:
     try:
@@ -307,14 +326,14 @@ def _within_quota() -> Iterator[None]:
     except Refused as refusal:
         if refusal.code != Code.RESOURCE_EXHAUSTED:
             raise
-        raise EncodeError(f"no room for results; see keys.celery_percent and result_expires: {refusal}") from None
+        raise NoRoom(f"no room for results; {room.ADVICE}: {refusal}") from None
 
 
-def _stored(value: bytes | str, mark: bytes = OPEN) -> bytes:
+def _checked(value: bytes | str) -> bytes:
     value = value.encode() if isinstance(value, str) else value
     if len(value) > VALUE_BYTES_MAX:
         raise EncodeError(f"expected a result of at most {VALUE_BYTES_MAX} bytes, got {len(value)}")
-    return mark + value
+    return value
 
 
 def _folder_of_0_3(prefix: str) -> bytes:
@@ -337,3 +356,6 @@ def _size(shape: Any) -> int:
 
 def _filled(shape: Any, results: dict[str, Any]) -> Any:
     return [_filled(part, results) for part in shape] if isinstance(shape, list) else results[shape]
+
+
+signals.worker_ready.connect(private_names.report_missing)  # The broker may be another.

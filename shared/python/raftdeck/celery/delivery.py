@@ -28,7 +28,7 @@ class Delivery:
         self.consumer = consumer
         self.on_settle: Callable[[], object] = lambda: None
         self.has_started_before = False
-        self.started_at = time.time()  # at the earliest. An older result is that of another job with the same task id.
+        self.started_at = 0.0  # of that earlier run. An older result is that of another job with the same task id.
         self.is_held = False  # Its task runs, or the worker handles the end of it.
         self.outcome: Outcome | None = None  # of the task, if the worker has reported one
         self.unsent: Outcome | None = None  # A task that was deferred at the end of this one cannot be sent.

@@ -26,7 +26,7 @@ from ..caller import TIMEOUT, count_groups
 from ..errors import NotDone, Unknown
 from ..leases import DONE, RELEASED
 from ..steps import run
-from . import broadcasts, context, messages, repeats, revokes, running
+from . import broadcasts, context, messages, private_names, repeats, revokes, running
 from .broadcasts import Subscription
 from .consumer import INTERRUPTED, Inbox, JobConsumer
 from .context import Role
@@ -339,6 +339,7 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
 
 
 signals.worker_init.connect(_on_worker_init)
+signals.worker_ready.connect(private_names.report_missing)
 signals.task_prerun.connect(repeats.on_task_prerun)
 
 # Celery tells a transport neither where a group begins nor where it ends.
