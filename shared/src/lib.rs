@@ -29,6 +29,8 @@ pub mod job_events;
 pub mod legacy;
 pub mod moment;
 pub mod operations;
+#[doc(hidden)]
+pub mod parse_errors;
 pub mod plain;
 pub mod states;
 pub mod summary;

@@ -17,6 +17,13 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&read_bytes(path, TEXT_FILE_BYTES_MAX)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
+/// As [`read`], for a file of settings or statements. A carriage return alone also ends a line there, and becomes a line feed.
+#[doc(hidden)]
+pub fn read_source(path: impl AsRef<Path>) -> io::Result<String> {
+    let text = read(path)?;
+    Ok(Vec::from_iter(text.split("\r\n").map(|part| part.replace('\r', "\n"))).join("\r\n"))
+}
+
 /// Reads a file as it is.
 ///
 /// # Errors
@@ -71,6 +78,14 @@ mod tests {
         assert_eq!(read_bytes(&file, 9).unwrap().len(), 9);
         assert_eq!(read_bytes(&file, 8).unwrap_err().to_string(), "the file has 9 bytes, the limit is 8");
         assert_eq!(read_bytes("/dev/zero", 8).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_line_of_a_source_but_stays_in_a_secret() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a\rb\r\nc\n").unwrap();
+        assert_eq!(read_source(&file).unwrap(), "a\nb\r\nc\n");
+        assert_eq!(read(&file).unwrap(), "a\rb\r\nc\n");
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub(crate) struct NewJob {
 
 /// A unique key, which only one job of a queue can hold at a time.
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object such as {\"key\": \"order-17\"}")]
 struct Unique {
     key: String,
     /// Hold the key until the job has `finished` (the default) or `started`.
@@ -93,7 +93,7 @@ enum After {
 
 /// The submit is refused unless this fencing token holds the lock.
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object such as {\"lock\": \"nightly\", \"token\": 17}")]
 struct Fence {
     lock: String,
     token: i64,

@@ -15,7 +15,11 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use raftdeck_shared::{plain::shown, task};
+use raftdeck_shared::{
+    parse_errors::{invisible_character, without_rust_types},
+    plain::shown,
+    task,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
@@ -164,9 +168,19 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
 
 fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let mut json = serde_json::Deserializer::from_slice(body);
-    let input = serde_path_to_error::deserialize(&mut json).map_err(|error| malformed(&error))?;
+    let input = serde_path_to_error::deserialize(&mut json)
+        .map_err(|error| invisible_cause(body, error.inner()).unwrap_or_else(|| malformed(&error)))?;
     json.end().map_err(|error| Error::new(StatusCode::BAD_REQUEST, error.to_string()))?;
     Ok(input)
+}
+
+/// Explains a syntax error in a line that looks right.
+fn invisible_cause(body: &[u8], error: &serde_json::Error) -> Option<Error> {
+    if !error.is_syntax() {
+        return None;
+    }
+    let line = str::from_utf8(body).ok()?.lines().nth(error.line().checked_sub(1)?)?;
+    Some(Error::new(StatusCode::BAD_REQUEST, format!("line {}: {}", error.line(), invisible_character(line)?)))
 }
 
 fn from_query<T: DeserializeOwned>(query: &[u8]) -> Result<T, Error> {
@@ -175,7 +189,7 @@ fn from_query<T: DeserializeOwned>(query: &[u8]) -> Result<T, Error> {
 }
 
 fn malformed(error: &serde_path_to_error::Error<impl std::fmt::Display>) -> Error {
-    let why = format!("{:.ERROR_CHARS_MAX$}", error.inner().to_string());
+    let why = format!("{:.ERROR_CHARS_MAX$}", without_rust_types(&error.inner().to_string(), "an object"));
     let missing = why.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
     let path =
         Some(format!("{:.ERROR_CHARS_MAX$}", error.path().to_string())).filter(|path| path != "." && path != "?");
@@ -192,4 +206,24 @@ fn respond(output: &impl Output) -> Response {
     let status = if created.is_some() { StatusCode::CREATED } else { StatusCode::OK };
     (status, [(CONTENT_TYPE, "application/json")], AppendHeaders(created.map(|path| (LOCATION, path))), json + "\n")
         .into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::new_job::NewJob;
+
+    #[test]
+    fn a_wrong_value_is_explained_in_the_terms_of_json() {
+        for (body, why) in [
+            (r#"{"unique": "k"}"#, r#"unique: invalid type: string "k", expected an object such as {"key": "#),
+            (r#"{"fence": 17}"#, r#"expected an object such as {"lock": "#),
+            (r#"{"needs": "gpu"}"#, "expected a list at line 1"),
+            (r#"{"delay_ms": "5s"}"#, "expected a whole number from 0"),
+            ("{\"queue\"\u{a0}: \"a\"}", "line 1: column 9 has a no-break space"),
+        ] {
+            let reply = serde_json::to_value(from_json::<NewJob>(body.as_bytes()).err()).unwrap();
+            assert!(reply["error"].as_str().unwrap().contains(why), "{reply}");
+        }
+    }
 }

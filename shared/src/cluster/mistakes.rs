@@ -20,6 +20,7 @@ impl ClusterFile {
         let text = read(path).map_err(|error| vec![error])?;
         let (mut table, errors) = DeTable::parse_recoverable(&text);
         let mut mistakes: Vec<_> = errors.iter().map(|error| ClusterFileError::of_toml(path, &text, error)).collect();
+        mistakes.dedup(); // One invisible character can cause several errors.
         if !mistakes.is_empty() {
             return Err(mistakes); // What cannot be read would seem to be missing.
         }

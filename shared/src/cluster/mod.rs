@@ -71,6 +71,7 @@ mod handler;
 mod location;
 mod member_address;
 mod mistakes;
+mod relative_command;
 mod rules;
 mod settings;
 mod units;
@@ -308,7 +309,7 @@ pub struct ClusterFileError {
 impl ClusterFileError {
     fn of_toml(path: &Path, text: &str, error: &toml::de::Error) -> ClusterFileError {
         let line = error.span().map(|span| line_at(text, span.start));
-        ClusterFileError { path: path.to_owned(), line, message: error.message().trim().replace('\n', ", ") }
+        ClusterFileError { path: path.to_owned(), line, message: crate::parse_errors::of_toml(text, error) }
     }
 
     /// A mistake in the last line of a file that has `needle`. [`ClusterFileError::at_setting`] is more exact.
@@ -449,7 +450,7 @@ impl ClusterFile {
 }
 
 fn read(path: &Path) -> Result<String, ClusterFileError> {
-    crate::text_file::read(path).map_err(|e| ClusterFileError {
+    crate::text_file::read_source(path).map_err(|e| ClusterFileError {
         path: path.to_owned(),
         line: None,
         message: e.to_string(),

@@ -239,3 +239,20 @@ fn a_mistake_has_the_line_of_its_setting_whatever_else_has_that_word() {
         assert_eq!(ClusterFile::check_all(&path).unwrap_err()[0].line, line, "{wrong}");
     }
 }
+
+#[test]
+fn carriage_returns_alone_end_lines() {
+    assert_eq!(load(&GOOD.replace('\n', "\r")).unwrap(), load(GOOD).unwrap());
+}
+
+#[test]
+fn an_error_names_an_invisible_character_and_no_rust_type() {
+    for (text, why) in [
+        ("cluster_id\u{a0}= 'a'", "column 11 has a no-break space (U+00A0), expected a plain space or none"),
+        ("cluster_id =\u{a0}'a'", "column 13 has a no-break space (U+00A0), expected a plain space or none"),
+        ("executor = 4", "invalid type: integer `4`, expected a table"),
+        ("handlers.a.command = 'wc'", "invalid type: string \"wc\", expected a list"),
+    ] {
+        assert_eq!(load(text).unwrap_err(), format!("DIR/cluster.toml:1: {why}"));
+    }
+}

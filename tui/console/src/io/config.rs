@@ -123,7 +123,7 @@ fn load(path: &Path) -> io::Result<String> {
     if fs::metadata(path)?.len() > BYTES_MAX {
         return Err(io::Error::other(format!("larger than {BYTES_MAX} bytes")));
     }
-    raftdeck_shared::text_file::read(path)
+    raftdeck_shared::text_file::read_source(path)
 }
 
 fn parse(text: &str, name: &str) -> Config {
@@ -134,7 +134,7 @@ fn parse(text: &str, name: &str) -> Config {
         Ok(file) => file,
         Err(e) => {
             let at = e.span().map_or(String::new(), |span| format!(":{}", line(&span)));
-            config.mistakes.push(format!("{name}{at}: {}", e.message()));
+            config.mistakes.push(format!("{name}{at}: {}", raftdeck_shared::parse_errors::of_toml(text, &e)));
             return Config { is_unsafe: true, ..config };
         }
     };
@@ -263,6 +263,7 @@ mod tests {
         for (text, error) in [
             ("theme = \n", "c.toml:1: "),
             ("thme = \"dark\"\n", "c.toml:1: unknown field `thme`"),
+            ("ascii\u{a0}= true\n", "c.toml:1: column 6 has a no-break space"),
             ("ascii = 1\n", "c.toml:1: invalid type"),
         ] {
             let config = parse(text, "c.toml");

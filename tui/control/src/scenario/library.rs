@@ -32,7 +32,7 @@ impl Entry {
     /// Reads a lesson from a file.
     pub fn read(file: &Path) -> Result<Entry, Failure> {
         let name = file.display().to_string();
-        let text = raftdeck_shared::text_file::read(file).map_err(|error| format!("{name}: {error}"))?;
+        let text = raftdeck_shared::text_file::read_source(file).map_err(|error| format!("{name}: {error}"))?;
         Entry::new(0, &name, text)
     }
 
@@ -89,7 +89,7 @@ pub fn scenarios() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 /// Reads a scenario from a file, or the one in the binary that has this name.
 pub fn read(name: &str) -> Result<String, Failure> {
-    let error = match raftdeck_shared::text_file::read(name) {
+    let error = match raftdeck_shared::text_file::read_source(name) {
         Ok(text) => return Ok(text),
         Err(error) => error,
     };

@@ -1,0 +1,82 @@
+//! Rewords the errors of the TOML and JSON parsers for the person who wrote the text.
+
+/// Describes a mistake in a TOML text in one line.
+#[must_use]
+pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
+    let line = error.span().and_then(|span| {
+        let start = text.get(..span.start)?.rfind('\n').map_or(0, |end| end + 1);
+        text[start..].lines().next()
+    });
+    line.and_then(invisible_character)
+        .unwrap_or_else(|| without_rust_types(&error.message().trim().replace('\n', ", "), "a table"))
+}
+
+/// Names a character outside of quotes and comments that looks like a space, or like nothing. Text from web pages has them.
+#[must_use]
+pub fn invisible_character(line: &str) -> Option<String> {
+    let mut quote = None;
+    let mut characters = line.chars().zip(1_usize..);
+    while let Some((character, column)) = characters.next() {
+        match (quote, character) {
+            (None, '#') => break,
+            (None, '"' | '\'') => quote = Some(character),
+            (None, _) => {
+                if let Some(name) = name_if_invisible(character) {
+                    let code = u32::from(character);
+                    return Some(format!("column {column} has {name} (U+{code:04X}), expected a plain space or none"));
+                }
+            }
+            (Some('"'), '\\') => {
+                characters.next();
+            }
+            (Some(open), _) if open == character => quote = None,
+            (Some(_), _) => {}
+        }
+    }
+    None
+}
+
+fn name_if_invisible(character: char) -> Option<&'static str> {
+    match character {
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => Some("a no-break space"),
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => Some("an invisible character"),
+        _ if character.is_whitespace() && !character.is_ascii() => Some("a typographic space"),
+        _ => None,
+    }
+}
+
+/// Replaces the Rust type that a message of serde expects. `map` is the format's word for named values, with its article.
+#[must_use]
+pub fn without_rust_types(message: &str, map: &str) -> String {
+    let Some((found, rest)) = message.rsplit_once(", expected ") else { return message.to_owned() };
+    let (expected, position) = rest.split_at(rest.find(" at line ").unwrap_or(rest.len()));
+    let expected = match expected {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" => "a whole number from 0 to 4294967295",
+        "a nonzero u32" => "a whole number from 1 to 4294967295",
+        "u64" | "usize" => "a whole number from 0 to 2^64 - 1",
+        "i64" => "a whole number from -2^63 to 2^63 - 1",
+        "f64" => "a number",
+        "a sequence" => "a list",
+        _ if expected == "a map" || expected.starts_with("struct ") => map,
+        _ => expected,
+    };
+    format!("{found}, expected {expected}{position}")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::proptest;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn only_a_character_outside_of_quotes_and_comments_is_blamed(value in "[a#'\"\\\\\u{a0}é]{0,12}") {
+            let quoted = value.replace('\\', "\\\\").replace('"', "\\\"");
+            assert_eq!(invisible_character(&format!("a = \"{quoted}\" # {value}")), None);
+            assert!(invisible_character(&format!("a = \"{quoted}\"\u{200b}")).unwrap().contains("U+200B"));
+        }
+    }
+}
