@@ -14,6 +14,7 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     groups::group_of_job,
     ids::{GroupId, JobId},
+    query::error_line,
     states, task,
     wire::{After, Job, NewJob, Submitted},
 };
@@ -326,7 +327,7 @@ fn job(number: u64) -> (NewJob, JobState) {
 fn judge(job: &Job, meant: JobState) -> Result<JobState, String> {
     let (id, state) = (job.id, job_state(job.state));
     if state != meant.as_str() {
-        let cause = if job.error.is_empty() { String::new() } else { format!(": {}", job.error) };
+        let cause = if job.error.is_empty() { String::new() } else { format!(": {}", error_line(&job.error)) };
         return Err(format!("job {id} ended {state}, not {meant}{cause}"));
     }
     let ends = job.history.iter().filter(|event| event.what.parse().is_ok_and(JobState::is_final)).count();

@@ -15,7 +15,7 @@ use raftdeck_control::{
         zone::Zone,
     },
 };
-use raftdeck_shared::{ids::JobId, plain::plain, wire};
+use raftdeck_shared::{ids::JobId, plain::plain, query::error_line, wire};
 use serde_json::{Value, json};
 
 use crate::Out;
@@ -112,10 +112,11 @@ fn describe(job: &wire::Job) -> String {
     }
     job_details(job).into_iter().for_each(|(label, text)| add(label, text));
     if !job.error.is_empty() {
-        add("error", plain(&job.error));
+        let lines = Vec::from_iter(job.error.trim_end().lines().map(|line| plain(&line.replace('\t', "    "))));
+        add("error", lines.join(&format!("\n{:LABEL$}", "")));
     }
     for wire::JobEvent { at_ms, index, attempt, what, note } in &job.history {
-        let note = if note.is_empty() { String::new() } else { format!(": {}", plain(note)) };
+        let note = if note.is_empty() { String::new() } else { format!(": {}", plain(error_line(note))) };
         words += &format!("\n{}  index {index}  attempt {attempt}  {}{note}", clock(*at_ms), plain(what));
     }
     words
@@ -137,7 +138,7 @@ async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure
             jobs::row(job, now_ms())
                 .field("clock", clock(job.submitted_at_ms))
                 .field("runs at", job_due_ms(job).map(Time))
-                .field("error", String::from_iter(plain(&job.error).chars().take(ERROR_CHARS)))
+                .field("error", String::from_iter(plain(error_line(&job.error)).chars().take(ERROR_CHARS)))
         };
         let table = TABLE.text(out.columns, &reply.jobs.iter().map(row).collect::<Vec<_>>());
         next.map_or(table.clone(), |next| format!("{table}\nmore: --before {next}"))

@@ -33,6 +33,7 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     ids::JobId,
     plain::plain,
+    query::error_line,
     wire::{Fence, Job, NewJob, Submitted},
 };
 use serde_json::{Value, json};
@@ -320,7 +321,7 @@ async fn finish(
             None => format!("{label} {state}"),
         })?;
         if job_output(&ended).is_none() {
-            let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", ended.error) };
+            let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", error_line(&ended.error)) };
             incomplete.get_or_insert(format!("job {id} ended {state}{cause}"));
         }
     }

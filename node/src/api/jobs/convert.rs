@@ -7,7 +7,7 @@ use raftdeck_jobs::{
     Ack, Backoff, ClaimedJob, Failure, FinishedParent, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken,
     NewJob, Progress, Renewed, Settled,
 };
-use raftdeck_shared::{states, wire};
+use raftdeck_shared::{query::error_line, states, wire};
 use raftdeck_types::Subject;
 use tonic::Status;
 
@@ -181,9 +181,9 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
     }
 }
 
-/// The beginning of a job's error.
+/// The line of a job's error that says what went wrong.
 pub(super) fn brief_error(job: &Job) -> String {
-    job.end.error.as_deref().unwrap_or_default().lines().next().unwrap_or_default().chars().take(ERROR_CHARS).collect()
+    error_line(job.end.error.as_deref().unwrap_or_default()).chars().take(ERROR_CHARS).collect()
 }
 
 /// The progress of a job in a list.

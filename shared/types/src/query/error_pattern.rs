@@ -80,7 +80,7 @@ impl Masker {
             let has_digit = word.contains(|c: char| c.is_ascii_digit());
             if is_hex(word) && (is_hex_id || word.len() >= HEX_ID_CHARS) {
                 self.add_mask();
-            } else if !has_digit || is_name(word) {
+            } else if !has_digit || is_name(word) || is_exception_class(word) {
                 self.text += word;
                 if !word.is_empty() {
                     self.last_word = word.to_ascii_lowercase();
@@ -98,6 +98,10 @@ impl Masker {
     fn is_code(&self, word: &str, after: &str) -> bool {
         let is_in_path = self.text.ends_with('/');
         if word.len() > CODE_DIGITS_MAX || is_in_path || word.contains(|c: char| c.is_ascii_lowercase()) {
+            return false;
+        }
+        // The message of Python's KeyError is the key.
+        if self.last_word == "keyerror" {
             return false;
         }
         // In `error: 17 rows are missing`, the number begins the message.
@@ -125,6 +129,10 @@ impl Masker {
 
 fn is_name(word: &str) -> bool {
     NAMES.iter().any(|name| name.eq_ignore_ascii_case(word))
+}
+
+fn is_exception_class(word: &str) -> bool {
+    word.ends_with("Error") || word.ends_with("Exception")
 }
 
 fn is_hex(word: &str) -> bool {

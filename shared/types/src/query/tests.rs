@@ -88,6 +88,7 @@ fn patterns_mask_what_varies_and_keep_codes() {
         "SQLSTATE 40P01",
         "upstream responded with 504",
         "S3 wants utf-8",
+        "boto.S3UploadFailedError, caused by io.netty.Http2Exception",
     ] {
         assert_eq!(error_pattern(kept), kept);
     }
@@ -96,6 +97,7 @@ fn patterns_mask_what_varies_and_keep_codes() {
         ("no route to [fe80::a]:80 or db-3.example.com:5432", "no route to [*]:* or db-*.example.com:*"),
         ("order 503 of ann@example.com at 2027-01-31T12:00:00Z", "order * of * at *"),
         ("exit status 1: 17 rows, object 0x7f3a", "exit status 1: * rows, object *"),
+        ("KeyError: 450", "KeyError: *"),
         ("ValueError: 17 is odd", "ValueError: * is odd"),
         ("GET /status/404?id=77 returned 500", "GET /status/*?id=* returned 500"),
         ("Traceback (most recent call last):\n  File \"a.py\", line 3\nKeyError: 'to'\n", "KeyError: 'to'"),

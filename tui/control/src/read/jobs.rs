@@ -1,6 +1,9 @@
 //! Jobs, in a list and with all their details.
 
-use raftdeck_shared::wire::{self, Job};
+use raftdeck_shared::{
+    query::error_line,
+    wire::{self, Job},
+};
 use serde_json::json;
 
 use crate::{
@@ -54,9 +57,9 @@ fn remarks(job: &Job) -> String {
         "available" if !job.key.is_empty() => format!("key {}", job.key),
         _ => String::new(),
     };
-    let parts =
-        [&progress_bar(progress.done, progress.total), &job.worker, &after, progress.log.last().unwrap_or(&job.error)];
-    Vec::from_iter(parts.into_iter().map(String::as_str).filter(|part| !part.is_empty())).join(" ")
+    let latest = progress.log.last().map_or(error_line(&job.error), String::as_str);
+    let parts: [&str; 4] = [&progress_bar(progress.done, progress.total), &job.worker, &after, latest];
+    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(" ")
 }
 
 pub fn with_details(mut row: Row, job: &Job) -> Row {
@@ -76,7 +79,8 @@ pub fn with_details(mut row: Row, job: &Job) -> Row {
     }
     let step = |step: &wire::JobEvent| {
         let after = span_ms(step.at_ms.saturating_sub(job.submitted_at_ms));
-        clean(&format!("+{after:<6} entry {:<7} attempt {:<3} {}  {}", step.index, step.attempt, step.what, step.note))
+        let note = error_line(&step.note);
+        clean(&format!("+{after:<6} entry {:<7} attempt {:<3} {}  {note}", step.index, step.attempt, step.what))
     };
     let is_cut = job.payload_bytes > job.payload.len() as u64;
     row.field("history", Vec::from_iter(job.history.iter().map(step)).join("\n"))

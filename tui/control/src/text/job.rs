@@ -47,6 +47,10 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
     let weight = job.weight.map(|weight| format!(", weight {weight}")).unwrap_or_default();
     let dependents = job.dependents.iter().map(|id| format!("job {id}"));
     let dropped = (job.history_dropped > 0).then(|| format!("older events not kept: {}", job.history_dropped));
+    // The log of a program that has failed is also the end of its error.
+    let output = job.error.split_once('\n').filter(|_| job.token.is_none() && job_output(job).is_none());
+    let is_log_in_error =
+        output.is_some_and(|(_, output)| progress.log.iter().all(|line| output.contains(plain(line).trim())));
     let parts = [
         ("unique", vec![job.unique_key.clone()]),
         ("key", vec![job.key.clone() + &weight]),
@@ -61,7 +65,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
         ("before", vec![Vec::from_iter(dependents).join(", ")]),
         ("progress", vec![progress_bar(progress.done, progress.total)]),
         ("steps", vec![Vec::from_iter(progress.steps.iter().map(|step| &*step.name)).join(", ")]),
-        ("log", progress.log),
+        ("log", if is_log_in_error { Vec::new() } else { progress.log }),
         ("history", Vec::from_iter(dropped)),
     ];
     let mut lines = Vec::new();
