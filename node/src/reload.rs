@@ -40,6 +40,7 @@ impl FileSource {
         if let Some(tls) = &mut file.tls {
             tls.certificates = tls.folder(&self.path);
         }
+        file.handlers.values_mut().for_each(|handler| handler.resolve_command(&self.path));
         if let Some(node) = &self.node
             && file.node(node).is_none()
         {

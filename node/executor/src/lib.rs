@@ -22,6 +22,7 @@
 mod builtin;
 mod directory;
 mod failed_starts;
+mod headline;
 mod http;
 mod http_client;
 mod launch;
@@ -30,6 +31,7 @@ mod output;
 mod process;
 mod readiness;
 mod sandbox;
+mod stderr;
 #[cfg(test)]
 mod tests;
 
@@ -52,7 +54,7 @@ use tracing::warn;
 use crate::{offer::Offer, process::Host};
 
 pub use self::{
-    readiness::{missing_requirement, url_warning},
+    readiness::{missing_requirement, script_warning, url_warning},
     sandbox::unenforceable,
 };
 

@@ -5,7 +5,7 @@
 //! unless the handler names one.
 //!
 //! Exit code 0 is success, and stdout the result. Codes 100 to 109 fail the job without a retry, all others with one. The
-//! last line of stderr becomes part of the error.
+//! start and the end of stderr become part of the error.
 //!
 //! Lines of stderr are the log of the job, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
 //!
@@ -60,10 +60,8 @@ use crate::{
     directory, launch,
     output::Tail,
     sandbox::{self, Account},
+    stderr::Stderr,
 };
-
-/// Bytes kept of stderr.
-const STDERR_BYTES_MAX: usize = 4096;
 
 /// Longest line of stderr. A step that is cut here is too large for the cluster, so none is recorded in part.
 const LINE_BYTES_MAX: u64 = 2 * STEP_BYTES_MAX as u64;
@@ -98,7 +96,7 @@ pub(super) struct NotStarted(pub(super) String);
 struct Exit {
     status: ExitStatus,
     stdout: Tail,
-    stderr: Tail,
+    stderr: Stderr,
 }
 
 /// Runs a program until it exits, the time limit has passed, or the job has to stop.
@@ -108,7 +106,7 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Out
     let started = match command.spawn() {
         Ok(child) => match supervise(child, job, handler.timeout_ms, host).await {
             Ok(exit) if exit.status.success() => Ok(outcome(exit)),
-            Ok(exit) => match launch::failure(handler, exit.status.code(), exit.stderr.last_line()).await {
+            Ok(exit) => match launch::failure(handler, exit.status.code(), exit.stderr.headline()).await {
                 Some(why) => Err(NotStarted(why)),
                 None => Ok(outcome(exit)),
             },
@@ -167,7 +165,7 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
 async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
     let group = Group::led_by(&child);
     child.id().into_iter().for_each(kill_first_for_memory);
-    let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Tail::new(STDERR_BYTES_MAX));
+    let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Stderr::default());
     let end = {
         let pipes = "stdin, stdout and stderr are piped";
         let feeding = feed(child.stdin.take().expect(pipes), &job.payload);
@@ -208,18 +206,21 @@ fn is_terminated(status: ExitStatus) -> bool {
 
 /// The outcome that an exit status means.
 fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
-    let why = stderr.last_line().map(|line| format!(": {line}")).unwrap_or_default();
+    let why = stderr.headline().map(|line| format!(": {line}")).unwrap_or_default();
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(stdout.into_bytes()),
-        (Some(code), _) if EXIT_NON_RETRYABLE.contains(&code) => Err(JobError::Discard(format!("exit {code}{why}"))),
-        (Some(code), _) => Err(format!("exit {code}{why}").into()),
-        (None, Some(signal)) => Err(format!("killed by signal {signal}").into()),
+        (Some(code), _) if EXIT_NON_RETRYABLE.contains(&code) => {
+            Err(JobError::Discard(stderr.error(&format!("exit {code}{why}"))))
+        }
+        (Some(code), _) => Err(stderr.error(&format!("exit {code}{why}")).into()),
+        // What a program wrote last does not say why it was killed.
+        (None, Some(signal)) => Err(stderr.error(&format!("killed by signal {signal}")).into()),
         (None, None) => Err(status.into()),
     }
 }
 
 /// Turns the lines of stderr into the steps, the progress and the log of the job. A very long line counts as several.
-async fn read_log(stderr: ChildStderr, job: &Job, tail: &mut Tail) {
+async fn read_log(stderr: ChildStderr, job: &Job, kept: &mut Stderr) {
     let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
     let fraction =
         |text: &str| text.split_once('/').and_then(|(done, total)| done.parse().ok().zip(total.parse().ok()));
@@ -231,7 +232,7 @@ async fn read_log(stderr: ChildStderr, job: &Job, tail: &mut Tail) {
             finish_step(job, step);
         } else {
             job.log(&line);
-            tail.push(&bytes);
+            kept.push(&line);
         }
         bytes.clear();
         // One read may bring thousands of lines, and this thread also sends heartbeats.

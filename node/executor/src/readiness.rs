@@ -56,6 +56,28 @@ pub fn url_warning(handler: &Handler) -> Option<String> {
     None
 }
 
+/// Says why the script of a handler will probably not run. Only an attempt can tell: some ways to start it fall back to a shell.
+pub fn script_warning(handler: &Handler) -> Option<String> {
+    let directory = handler.working_directory.as_deref();
+    if let Some(place) = handler.script_place() {
+        let script = Path::new(&handler.command[place]);
+        let script = directory.map_or_else(|| script.to_owned(), |directory| directory.join(script));
+        return (script.is_relative() || !script.exists()).then(|| format!("script {} is not found", script.display()));
+    }
+    let variables = process::handler_environment(handler).ok()?;
+    let path = find(handler.command.first()?, &variables["PATH"], directory).ok()?;
+    let line = first_line(&path).filter(|line| !line.contains('\0'))?;
+    // `programs` finds the same mistake only at the end of an interpreter's name.
+    if line.ends_with('\r') && programs(handler).is_ok() && interpreters(&line).iter().any(|name| name.ends_with("sh"))
+    {
+        return Some(windows_line_ends(&path));
+    }
+    if line.starts_with('\u{feff}') {
+        return Some(format!("script {} begins with a byte order mark; save it without one", path.display()));
+    }
+    interpreters(&line).is_empty().then(|| format!("script {} needs a first line such as #!/bin/sh", path.display()))
+}
+
 /// Checks that the program of a handler and its interpreters exist, and returns their names.
 pub(super) fn programs(handler: &Handler) -> Result<Vec<String>, String> {
     let Some(program) = handler.command.first() else { return Ok(Vec::new()) };
@@ -70,12 +92,21 @@ pub(super) fn programs(handler: &Handler) -> Result<Vec<String>, String> {
     let mut names = vec![program.clone()];
     for interpreter in interpreters(&first_line(&path).unwrap_or_default()) {
         names.push(interpreter.to_owned());
-        locate(interpreter)
-            .map_err(|why| format!("the #! line of {}: {}", path.display(), why.replace('\r', "\\r")))?;
+        locate(interpreter).map_err(|why| {
+            if interpreter.ends_with('\r') {
+                windows_line_ends(&path)
+            } else {
+                format!("the #! line of {}: {}", path.display(), why.replace('\r', "\\r"))
+            }
+        })?;
     }
     // With limits, the first word is the program that sets them.
     locate(&sandbox::command_line(handler)[0])?;
     Ok(names)
+}
+
+fn windows_line_ends(script: &Path) -> String {
+    format!("script {} has Windows line ends (CRLF); save it with LF", script.display())
 }
 
 fn first_line(path: &Path) -> Option<String> {
@@ -114,7 +145,8 @@ fn find(program: &str, search_path: &str, directory: Option<&Path>) -> Result<Pa
     match whole(Path::new(program)) {
         None => Err(format!("program {program:?} needs an absolute path or a working_directory")),
         Some(path) if !path.exists() => Err(format!("program {} does not exist", path.display())),
-        Some(path) if !can_run(&path) => Err(format!("program {} is not executable", path.display())),
+        Some(path) if path.is_dir() => Err(format!("program {} is a directory", path.display())),
+        Some(path) if !can_run(&path) => Err(format!("program {} is not executable; use chmod +x", path.display())),
         Some(path) => Ok(path),
     }
 }

@@ -20,8 +20,12 @@ pub(crate) enum Missing {
 /// Prints the mistakes, and returns the exit status.
 pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     let mistakes = match ClusterFile::check_all(path) {
-        Ok(file) => {
+        Ok(mut file) => {
+            file.handlers.values_mut().for_each(|handler| handler.resolve_command(path));
             warn(&of_handlers(path, &file, raftdeck_executor::url_warning));
+            if missing != Missing::Ignore {
+                warn(&of_handlers(path, &file, raftdeck_executor::script_warning));
+            }
             let of_machine = || {
                 [of_handlers(path, &file, raftdeck_executor::missing_requirement), of_certificates(path, &file, node)]
                     .concat()

@@ -3,7 +3,10 @@
 //! After `up` every node of the folder runs: nodes that are running are left alone, the others are started. A call that
 //! contradicts the cluster file is refused.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -22,7 +25,7 @@ use raftdeck_control::{
     text::{count, duration, shell_line, shell_path},
 };
 use raftdeck_shared::{
-    cluster::{Address, ClusterFile, GroupSettings, NODES_MAX, NodeEntry, Timing, TlsSettings},
+    cluster::{Address, ClusterFile, GroupSettings, Handler, NODES_MAX, NodeEntry, Timing, TlsSettings},
     groups::GROUPS_MAX,
 };
 use raftdeck_types::ordered::Collect as _;
@@ -166,6 +169,7 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Fail
         return dry_run(&directory, &absent, terminal.as_ref(), out);
     }
     let view = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
+    directory.handler_warnings().iter().for_each(|warning| out.warn(warning));
     if out.json {
         let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
         let leader = view.leader().map(|leader| view.name_of(leader.node));
@@ -214,7 +218,7 @@ impl NewCluster {
         file.tls = self.tls_settings();
         self.extra_ports().try_for_each(|(extra, port)| extra.add(&mut file.nodes, port))?;
         if let Some(path) = &self.handlers {
-            file.handlers = ClusterFile::load_handlers(path)?;
+            file.handlers = resolved_handlers(path)?;
         }
         Ok(file)
     }
@@ -253,6 +257,13 @@ impl NewCluster {
     fn tls_settings(&self) -> Option<TlsSettings> {
         self.tls.then(|| TlsSettings { certificates: cert::DIRECTORY.into(), ..TlsSettings::default() })
     }
+}
+
+/// Reads handlers that are copied into a file in another directory.
+fn resolved_handlers(path: &Path) -> Result<BTreeMap<String, Handler>, Failure> {
+    let mut handlers = ClusterFile::load_handlers(path)?;
+    handlers.values_mut().for_each(|handler| handler.resolve_command(path));
+    Ok(handlers)
 }
 
 /// Opens the folder of an existing cluster. Fails if the arguments contradict it.
@@ -300,6 +311,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     }
     if let Some(handlers) = &args.handlers
         && ClusterFile::load_handlers(handlers)? != file.handlers
+        && resolved_handlers(handlers)? != file.handlers
     {
         return edit("has other handlers; to change them, edit");
     }

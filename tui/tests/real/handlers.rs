@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
+    os::unix::fs::PermissionsExt as _,
 };
 
 use raftdeck_shared::ids::JobId;
@@ -187,6 +188,49 @@ fn a_program_gets_the_variables_and_the_directory_of_its_handler() {
 }
 
 #[test]
+fn a_script_is_found_beside_its_file_or_up_says_why_it_cannot_run() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut handlers = vec!["handlers.gone.command = ['sh', './gone.sh']".to_owned()];
+    for (name, text, mode) in [
+        ("good", "#!/bin/sh\nprintf ran", 0o755),
+        ("mode", "#!/bin/sh\n", 0o644),
+        ("crlf", "#!/bin/sh -e\r\n", 0o755),
+        ("bare", "echo ran\n", 0o755),
+    ] {
+        let path = directory.path().join(name);
+        fs::write(&path, text).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+        handlers.push(format!("handlers.{name}.command = ['./{name}']"));
+    }
+    let file = directory.path().join("handlers.toml");
+    fs::write(&file, handlers.join("\n")).unwrap();
+    let cluster = Cluster::with_options(&format!("--nodes 1 --handlers {}", file.display()));
+    assert_eq!(cluster.run("submit good --wait"), "1 completed in attempt 1: ran\n");
+
+    let up = cluster.call(&["up", "--bg", "--handlers", file.to_str().unwrap()]);
+    assert_eq!((up.code, up.err.lines().count()), (0, 4), "{up:?}");
+    for why in
+        ["gone.sh is not found", "mode is not executable", "crlf has Windows line ends", "bare needs a first line"]
+    {
+        assert!(up.err.contains(why), "{up:?}");
+    }
+}
+
+#[test]
+fn the_error_of_a_script_beside_the_cluster_file_is_shown_once_with_its_lines() {
+    let cluster = Cluster::start(1, "[handlers.it]\ncommand = ['sh', './it.sh']\n");
+    fs::write(cluster.path("it.sh"), r"printf 'Error: declined\n\tat pay\n' >&2; exit 100").unwrap();
+    assert!(cluster.call(&["submit", "it", "--wait"]).err.ends_with("exit 100: Error: declined\n"));
+    assert!(cluster.run("jobs").ends_with("exit 100: Error: declined\n"));
+    let job = cluster.run("job 1");
+    assert!(
+        job.contains("error    exit 100: Error: declined\n         Error: declined\n             at pay\n"),
+        "{job}"
+    );
+    assert_eq!(job.matches("at pay").count(), 1, "{job}");
+}
+
+#[test]
 fn check_notices_what_a_handler_lacks_on_this_machine() {
     let cluster = Cluster::of_file(|_| {
         "cluster_id = 'x'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'\n\
@@ -209,7 +253,7 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
     let lines = Vec::from_iter(found.err.lines());
     let wanted = [
         ":11: handler a: program \"no-such-program\" is not in PATH",
-        ":13: handler b: program \"./run\" needs an absolute path",
+        &format!(":13: handler b: program {} does not exist", cluster.path("run").display()),
         ":15: handler c: working_directory /no/such is no directory",
         ":18: handler d: secret_file /no/such: No such file",
     ];

@@ -127,14 +127,15 @@ async fn a_program_need_not_read_its_payload() {
 }
 
 #[tokio::test]
-async fn a_failed_program_is_described_in_one_line() {
+async fn a_failed_program_is_described_by_a_summary_and_its_output() {
     for (script, error, retry) in [
-        ("echo first >&2; echo 'no such user' >&2; exit 3", "exit 3: no such user", true),
+        ("echo first >&2; echo 'no such user' >&2; exit 3", "exit 3: no such user\nfirst\nno such user", true),
         ("exit 75", "exit 75", true),
         ("exit 99", "exit 99", true),
         ("echo bad order >&2; exit 100", "exit 100: bad order", false),
         ("exit 109", "exit 109", false),
         ("exit 110", "exit 110", true),
+        ("echo working >&2; kill -9 $$", "killed by signal 9\nworking", true),
         ("kill -9 $$", "killed by signal 9", true),
     ] {
         let failed = failure(run_one(shell(script), b"").await);

@@ -24,7 +24,7 @@ fn a_missing_interpreter_is_found_before_any_job() {
     for (text, why) in [
         ("#!/no/venv/python\n", "/no/venv/python does not exist"),
         ("#!/usr/bin/env no-python\n", "\"no-python\" is not in PATH"),
-        ("#!/bin/sh\r\n", "/bin/sh\\r does not exist"),
+        ("#!/bin/sh\r\n", "has Windows line ends"),
     ] {
         let missing_requirement = crate::missing_requirement(&script(&directory.path().join("script"), text)).unwrap();
         assert!(missing_requirement.contains(why), "{missing_requirement}");

@@ -32,6 +32,7 @@ use raftdeck_shared::{
     certificate::Files,
     client::Credentials,
     cluster::{ClusterFile, Given, NodeEntry, SETTINGS},
+    plain::plain,
     system,
 };
 
@@ -255,6 +256,21 @@ impl ClusterDirectory {
             None => vec![self.command(node)?],
             Some(terminal) => terminal.plan(&self.run_in_tab(node)?, is_first),
         })
+    }
+
+    /// Returns the warnings of `raftdeck-node check`, which say why a handler cannot run on this machine.
+    pub fn handler_warnings(&self) -> Vec<String> {
+        if self.file.executor.concurrency == 0 || self.file.handlers.values().all(|handler| handler.external) {
+            return Vec::new();
+        }
+        let check =
+            |binary| std::process::Command::new(binary).arg("check").arg(self.dir.join(CLUSTER_FILE)).output().ok();
+        let Some(output) = binary::find().ok().and_then(check) else { return Vec::new() };
+        String::from_utf8_lossy(&output.stderr)
+            .lines()
+            .filter_map(|line| line.strip_prefix("warning: "))
+            .map(plain)
+            .collect()
     }
 
     fn command(&self, node: &NodeEntry) -> Result<Vec<String>, String> {

@@ -1,0 +1,99 @@
+//! Turns a program's stderr into the error of its job: a summary line, then the start and the end of the output.
+
+use raftdeck_shared::plain::plain;
+use raftdeck_types::limits::ERROR_BYTES_MAX;
+
+use crate::headline::Headline;
+
+/// The summary line leaves most of an error to the output.
+const SUMMARY_BYTES_MAX: usize = ERROR_BYTES_MAX / 4;
+
+/// Room for the line that counts the dropped bytes.
+const GAP_BYTES_MAX: usize = 40;
+
+/// Output is cut within a line if a cut between lines would lose more than this.
+const CUT_BYTES_MAX: usize = 200;
+
+/// Invariant: memory does not grow with the number of lines.
+#[derive(Debug, Default)]
+pub(super) struct Stderr {
+    start: String,
+    /// It overlaps `start` while the output is short.
+    end: String,
+    seen_bytes: usize,
+    headline: Headline,
+}
+
+impl Stderr {
+    /// Adds a line as a terminal would show it. A progress bar redraws its line after a carriage return.
+    pub(super) fn push(&mut self, line: &str) {
+        let drawn = plain(&line.rsplit('\r').next().unwrap_or(line).replace('\t', "    "));
+        let drawn = drawn.trim_end();
+        self.headline.push(drawn);
+        if self.start.len() < ERROR_BYTES_MAX {
+            self.start.extend([drawn, "\n"]);
+        }
+        self.end.extend([drawn, "\n"]);
+        if self.end.len() > 2 * ERROR_BYTES_MAX {
+            self.end.drain(..self.end.floor_char_boundary(self.end.len() - ERROR_BYTES_MAX));
+        }
+        self.seen_bytes = self.seen_bytes.saturating_add(drawn.len() + 1);
+    }
+
+    pub(super) fn headline(&self) -> Option<String> {
+        self.headline.text()
+    }
+
+    /// Returns the summary, followed by the output unless the summary has all of it.
+    pub(super) fn error(&self, summary: &str) -> String {
+        let summary = &summary[..summary.floor_char_boundary(SUMMARY_BYTES_MAX)];
+        let output = self.excerpt(ERROR_BYTES_MAX - summary.len() - 1);
+        if summary.ends_with(output.trim()) {
+            return summary.to_owned();
+        }
+        format!("{summary}\n{}", output.trim_matches('\n'))
+    }
+
+    fn excerpt(&self, bytes_max: usize) -> String {
+        if self.seen_bytes <= bytes_max {
+            return self.start.clone();
+        }
+        let half = (bytes_max - GAP_BYTES_MAX) / 2;
+        let mut start = &self.start[..self.start.floor_char_boundary(half)];
+        if let Some(newline) = start.rfind('\n').filter(|newline| start.len() - newline <= CUT_BYTES_MAX) {
+            start = &start[..=newline];
+        }
+        let mut end = &self.end[self.end.ceil_char_boundary(self.end.len() - half)..];
+        if let Some(newline) = end.find('\n').filter(|newline| *newline <= CUT_BYTES_MAX) {
+            end = &end[newline + 1..];
+        }
+        let dropped = self.seen_bytes - start.len() - end.len();
+        format!("{}\n[{dropped} bytes dropped]\n{end}", start.trim_end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, proptest};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn an_error_fits_and_has_both_ends(
+            parts in vec(("( |\t|\r|\x1b|at |\\^|a:1|é|Caused by: |Error: ){0,4}", 1..300_usize), 0..12),
+            summary_chars in 1..700_usize,
+        ) {
+            let mut stderr = Stderr::default();
+            stderr.push("first");
+            for (part, times) in parts {
+                stderr.push(&part.repeat(times));
+            }
+            stderr.push("last");
+            let error = stderr.error(&"é".repeat(summary_chars));
+            assert!(error.len() <= ERROR_BYTES_MAX && stderr.end.len() <= 2 * ERROR_BYTES_MAX);
+            assert!(error.contains("é\nfirst\n") && error.ends_with("\nlast"));
+            assert!(!error.contains(|c: char| c.is_control() && c != '\n'));
+        }
+    }
+}
