@@ -321,6 +321,7 @@ pub fn request(request: &Request, names: Names<'_>) -> String {
                 Some(Change::Resume(_)) => "resume",
                 Some(Change::Remove(_)) => "remove",
                 Some(Change::Backfill(_)) => "backfill",
+                Some(Change::Run(_)) => "run",
                 None => "change",
             };
             format!("{what} schedule {name}")

@@ -228,6 +228,7 @@ fn examples() -> Vec<(What, &'static str)> {
         (operator(Request::SetLimits("mail".into())), "10.0.0.9:5000 asked n1 to set the limits of queue mail"),
         (operator(Request::SetSchedule("daily".into())), "10.0.0.9:5000 asked n1 to set schedule daily"),
         (change_schedule(Change::Pause("why".into())), "10.0.0.9:5000 asked n1 to pause schedule daily"),
+        (change_schedule(Change::Run(true)), "10.0.0.9:5000 asked n1 to run schedule daily"),
         (change_schedule(Change::Resume(true)), "10.0.0.9:5000 asked n1 to resume schedule daily"),
         (change_schedule(Change::Remove(true)), "10.0.0.9:5000 asked n1 to remove schedule daily"),
         (change_schedule(Change::Backfill(TimeRange::default())), "10.0.0.9:5000 asked n1 to backfill schedule daily"),

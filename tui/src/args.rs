@@ -86,6 +86,7 @@ static FIRST: &[Verb] = &[
     ),
     Verb::bound::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
     Verb::bound::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
+    Verb::bound::<schedule::Run>("schedule run", "Run a schedule now, even if it is paused"),
     Verb::bound::<schedule::Backfill>("schedule backfill", "Submit up to 1000 past runs with no job in the history"),
     Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
     Verb::of::<list::ShowArgs>("job", "Show a job and its history"),

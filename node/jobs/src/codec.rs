@@ -64,6 +64,7 @@ pub enum Logged<'a> {
     SetShare(Cow<'a, SetShare>),
     Free(Cow<'a, Free>),
     Extended(Box<Logged<'a>>, Vec<Field<'a>>),
+    RunSchedule(Cow<'a, RunSchedule>),
 }
 
 /// A field that an operation has gained after its release. The place of one is its tag in the log.
@@ -164,6 +165,7 @@ impl<'a> Logged<'a> {
             Op::PauseQueue(request) => Logged::PauseQueue(Borrowed(request)),
             Op::Purge(request) => Logged::Purge(Borrowed(request)),
             Op::ChangeSchedule(request) => Logged::ChangeSchedule(Borrowed(request)),
+            Op::RunSchedule(request) => Logged::RunSchedule(Borrowed(request)),
             Op::Delete(request) => Logged::Delete(Borrowed(request)),
             Op::SendEvent(request) => Logged::SendEvent(Borrowed(request)),
             Op::SetLimits(request) => Logged::SetLimits(Borrowed(request)),
@@ -220,6 +222,7 @@ impl<'a> Logged<'a> {
             Logged::PauseQueue(request) => Op::PauseQueue(request.into_owned()),
             Logged::Purge(request) => Op::Purge(request.into_owned()),
             Logged::ChangeSchedule(request) => Op::ChangeSchedule(request.into_owned()),
+            Logged::RunSchedule(request) => Op::RunSchedule(request.into_owned()),
             Logged::Delete(request) => Op::Delete(request.into_owned()),
             Logged::SendEvent(request) => Op::SendEvent(request.into_owned()),
             Logged::SetLimits(request) => Op::SetLimits(request.into_owned()),
@@ -256,6 +259,7 @@ impl<'a> Logged<'a> {
             SubmitChecked(jobs, _) => with_jobs(4, jobs),
             SetScheduleWith(_, extras) => with_options(4, &extras.options),
             BulkStep(_) | ClaimInTurn(_) | SetShare(_) | Free(_) => 5,
+            RunSchedule(_) => 7,
             Owned(_, logged) => logged.format().0.max(5),
             Extended(logged, fields) => {
                 fields.iter().map(|field| field.feature().since()).fold(logged.format(), Ord::max).0

@@ -14,7 +14,7 @@ pub struct LogFormat(pub u32);
 
 impl LogFormat {
     /// The newest format that this release reads.
-    pub const NEWEST: LogFormat = LogFormat(6);
+    pub const NEWEST: LogFormat = LogFormat(7);
 
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
@@ -75,6 +75,8 @@ pub enum Feature {
     MaxWait,
     /// The end of a payload may be stored in pieces, which fill the pages of the state database.
     PayloadPieces,
+    /// A schedule records that its last job has a replaced definition, and the next run supersedes that job.
+    SupersededJobs,
 }
 
 impl Feature {
@@ -100,6 +102,7 @@ impl Feature {
             | Feature::Predictions
             | Feature::MaxWait
             | Feature::PayloadPieces => LogFormat(6),
+            Feature::SupersededJobs => LogFormat(7),
         }
     }
 }

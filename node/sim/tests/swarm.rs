@@ -108,7 +108,9 @@ fn operations_on_jobs() -> BTreeSet<String> {
 fn seeds_draw_every_operation_on_jobs() {
     let mut missing = operations_on_jobs();
     // These seeds have an operator: in their only group, or in the second of three.
-    for (seed, groups) in (0..20).flat_map(|n| [(7 * n + 6, 1), (7 * n + 5, 3)]) {
+    let with_operator = (0..20).flat_map(|n| [(7 * n + 6, 1), (7 * n + 5, 3)]);
+    // Seed 19 runs and corrects a schedule.
+    for (seed, groups) in std::iter::once((19, 1)).chain(with_operator) {
         let outcome =
             run_seed(seed, &SwarmOptions { seconds: 10, nodes: Some(3), groups, only: None, transcript: false });
         assert_eq!(outcome.violation, None, "raftdeck sim --groups {groups} --nodes 3 --seed {seed} --seconds 10");

@@ -818,20 +818,22 @@ class SetScheduleRequest(_message.Message):
     def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., replace: _Optional[bool] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
 
 class ChangeScheduleRequest(_message.Message):
-    __slots__ = ("name", "pause", "resume", "remove", "backfill", "session")
+    __slots__ = ("name", "pause", "resume", "remove", "backfill", "run", "session")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PAUSE_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
     REMOVE_FIELD_NUMBER: _ClassVar[int]
     BACKFILL_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     name: str
     pause: str
     resume: bool
     remove: bool
     backfill: TimeRange
+    run: bool
     session: SessionCall
-    def __init__(self, name: _Optional[str] = ..., pause: _Optional[str] = ..., resume: _Optional[bool] = ..., remove: _Optional[bool] = ..., backfill: _Optional[_Union[TimeRange, _Mapping]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., pause: _Optional[str] = ..., resume: _Optional[bool] = ..., remove: _Optional[bool] = ..., backfill: _Optional[_Union[TimeRange, _Mapping]] = ..., run: _Optional[bool] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
 
 class TimeRange(_message.Message):
     __slots__ = ("from_ms", "until_ms")
@@ -842,16 +844,18 @@ class TimeRange(_message.Message):
     def __init__(self, from_ms: _Optional[int] = ..., until_ms: _Optional[int] = ...) -> None: ...
 
 class ScheduleReply(_message.Message):
-    __slots__ = ("changed", "next_ms", "submitted", "index")
+    __slots__ = ("changed", "next_ms", "submitted", "index", "job")
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     NEXT_MS_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
+    JOB_FIELD_NUMBER: _ClassVar[int]
     changed: bool
     next_ms: int
     submitted: int
     index: int
-    def __init__(self, changed: _Optional[bool] = ..., next_ms: _Optional[int] = ..., submitted: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
+    job: int
+    def __init__(self, changed: _Optional[bool] = ..., next_ms: _Optional[int] = ..., submitted: _Optional[int] = ..., index: _Optional[int] = ..., job: _Optional[int] = ...) -> None: ...
 
 class SchedulesRequest(_message.Message):
     __slots__ = ("name", "min_index")
@@ -870,7 +874,7 @@ class SchedulesReply(_message.Message):
     def __init__(self, schedules: _Optional[_Iterable[_Union[ScheduleStatus, _Mapping]]] = ..., applied: _Optional[int] = ...) -> None: ...
 
 class ScheduleStatus(_message.Message):
-    __slots__ = ("schedule", "next_ms", "paused", "last_job", "history", "last_state", "last_error", "last_attempt", "upcoming_ms")
+    __slots__ = ("schedule", "next_ms", "paused", "last_job", "history", "last_state", "last_error", "last_attempt", "upcoming_ms", "last_superseded")
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     NEXT_MS_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
@@ -880,6 +884,7 @@ class ScheduleStatus(_message.Message):
     LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
     LAST_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     UPCOMING_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_SUPERSEDED_FIELD_NUMBER: _ClassVar[int]
     schedule: Schedule
     next_ms: int
     paused: str
@@ -889,7 +894,8 @@ class ScheduleStatus(_message.Message):
     last_error: str
     last_attempt: int
     upcoming_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., next_ms: _Optional[int] = ..., paused: _Optional[str] = ..., last_job: _Optional[int] = ..., history: _Optional[_Iterable[_Union[ScheduleFire, _Mapping]]] = ..., last_state: _Optional[_Union[JobState, str]] = ..., last_error: _Optional[str] = ..., last_attempt: _Optional[int] = ..., upcoming_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+    last_superseded: bool
+    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., next_ms: _Optional[int] = ..., paused: _Optional[str] = ..., last_job: _Optional[int] = ..., history: _Optional[_Iterable[_Union[ScheduleFire, _Mapping]]] = ..., last_state: _Optional[_Union[JobState, str]] = ..., last_error: _Optional[str] = ..., last_attempt: _Optional[int] = ..., upcoming_ms: _Optional[_Iterable[int]] = ..., last_superseded: _Optional[bool] = ...) -> None: ...
 
 class ScheduleFire(_message.Message):
     __slots__ = ("scheduled_at_ms", "job", "skipped")

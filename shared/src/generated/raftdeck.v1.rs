@@ -1460,7 +1460,7 @@ pub struct ChangeScheduleRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
     pub session: ::core::option::Option<SessionCall>,
-    #[prost(oneof = "change_schedule_request::Change", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "change_schedule_request::Change", tags = "2, 3, 4, 5, 7")]
     pub change: ::core::option::Option<change_schedule_request::Change>,
 }
 /// Nested message and enum types in `ChangeScheduleRequest`.
@@ -1481,6 +1481,9 @@ pub mod change_schedule_request {
         /// runs the times that have passed and have not run, at most 1000
         #[prost(message, tag = "5")]
         Backfill(super::TimeRange),
+        /// always true. Runs it now, even if it is paused; refused if that run would be skipped
+        #[prost(bool, tag = "7")]
+        Run(bool),
     }
 }
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -1501,11 +1504,14 @@ pub struct ScheduleReply {
     /// absent if it is paused or has ended
     #[prost(uint64, optional, tag = "2")]
     pub next_ms: ::core::option::Option<u64>,
-    /// jobs that a backfill submitted
+    /// jobs that a backfill or a run submitted
     #[prost(uint64, tag = "3")]
     pub submitted: u64,
     #[prost(uint64, tag = "4")]
     pub index: u64,
+    /// the job that a run submitted
+    #[prost(uint64, optional, tag = "5")]
+    pub job: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchedulesRequest {
@@ -1548,6 +1554,9 @@ pub struct ScheduleStatus {
     /// its next three times; only if it was asked for by name
     #[prost(uint64, repeated, tag = "9")]
     pub upcoming_ms: ::prost::alloc::vec::Vec<u64>,
+    /// the last job has a replaced definition, and the next run cancels it
+    #[prost(bool, tag = "10")]
+    pub last_superseded: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleFire {

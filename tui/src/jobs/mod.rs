@@ -4,6 +4,7 @@ pub mod limits;
 pub mod list;
 pub mod load;
 mod moment;
+mod named;
 mod options;
 pub mod queues;
 pub mod schedule;

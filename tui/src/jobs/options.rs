@@ -10,6 +10,8 @@ use raftdeck_control::{
 use raftdeck_jobs::{IfExists, IfFailed, limits};
 use raftdeck_shared::wire::{After, NewJob, Unique};
 
+use super::named::Named;
+
 #[derive(Clone, Debug, Args)]
 #[command(group = clap::ArgGroup::new("parents").multiple(true))]
 pub(super) struct JobArgs {
@@ -105,13 +107,7 @@ impl JobArgs {
             idempotency_key: String::new(),
             fence: None,
         };
-        if job.expires_before_due(values::now_ms()) {
-            let expires = values::format_duration(self.expires.unwrap_or_default());
-            return Err(Failure::Usage(format!(
-                "the job could never run: --expires {expires} counts from now, and it is due later"
-            )));
-        }
-        Ok(job)
+        runnable(job)
     }
 
     fn after(&self) -> Vec<After> {
@@ -124,5 +120,65 @@ impl JobArgs {
         let key = self.unique.clone()?;
         let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
         Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
+    }
+}
+
+/// Refuses a job that expires before it is due.
+fn runnable(job: NewJob) -> Result<NewJob, Failure> {
+    if job.expires_before_due(values::now_ms()) {
+        let expires = values::format_duration(Duration::from_millis(job.expires_ms.unwrap_or_default()));
+        return Err(Failure::Usage(format!(
+            "the job could never run: --expires {expires} counts from now, and it is due later"
+        )));
+    }
+    Ok(job)
+}
+
+/// Returns the old job of a schedule with the named options of the new one.
+pub(super) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
+    if let Some(kept) = old.after.first().filter(|_| !named.has("if_failed")) {
+        for after in &mut new.after {
+            after.if_failed.clone_from(&kept.if_failed);
+        }
+    }
+    runnable(NewJob {
+        handler: named.pick("handler", new.handler, old.handler),
+        payload: named.pick("payload", new.payload, old.payload),
+        queue: named.pick("queue", new.queue, old.queue),
+        priority: named.pick("priority", new.priority, old.priority),
+        max_attempts: named.pick("max_attempts", new.max_attempts, old.max_attempts),
+        timeout_ms: named.pick("timeout", new.timeout_ms, old.timeout_ms),
+        retry_delay_ms: named.pick("retry_delay", new.retry_delay_ms, old.retry_delay_ms),
+        delay_ms: named.pick("delay", new.delay_ms, old.delay_ms),
+        events: named.pick("after_event", new.events, old.events),
+        key: named.pick("key", new.key, old.key),
+        weight: named.pick("weight", new.weight, old.weight),
+        batch: named.pick("batch", new.batch, old.batch),
+        needs: named.pick("needs", new.needs, old.needs),
+        expires_ms: named.pick("expires", new.expires_ms, old.expires_ms),
+        suspended: named.pick("suspended", new.suspended, old.suspended),
+        allow_unknown_handler: named.pick(
+            "allow_unknown_handler",
+            new.allow_unknown_handler,
+            old.allow_unknown_handler,
+        ),
+        after: if new.after.is_empty() { old.after } else { new.after },
+        unique: match (new.unique, old.unique) {
+            (Some(new), Some(old)) => Some(merge_unique(named, new, old)),
+            (new, old) => new.or(old),
+        },
+        // A schedule cannot have these.
+        run_at_ms: None,
+        idempotency_key: String::new(),
+        fence: None,
+    })
+}
+
+fn merge_unique(named: &Named, new: Unique, old: Unique) -> Unique {
+    let if_exists = named.pick("if_exists", new.if_exists, old.if_exists);
+    if named.has("unique_until") || named.has("unique_for") {
+        Unique { if_exists, ..new }
+    } else {
+        Unique { key: new.key, if_exists, ..old }
     }
 }

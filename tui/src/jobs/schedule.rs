@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::Args;
 use raftdeck_control::{
     cluster::CALL_TIMEOUT,
     commands::{
-        ActionKind, Bound, BoundPreview, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview,
-        Roles, roles,
+        ActionKind, Bound, BoundPreview, Cluster, Condition, Context, Difference, Execute, Impact, Merge, Outcome,
+        Preview, Roles, roles,
     },
     failure::Failure,
     read::{Reader, schedules},
@@ -20,7 +21,8 @@ use raftdeck_control::{
 use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, Timing};
 use raftdeck_shared::{
     client::{Client, ClientError},
-    plain::plain,
+    plain::{plain, shown},
+    states,
     wire::{
         self, ChangeScheduleRequest, ScheduleReply, SetScheduleRequest, TimeRange, change_schedule_request::Change,
     },
@@ -30,7 +32,8 @@ use tonic::Code;
 
 use super::{
     moment::Moment,
-    options::JobArgs,
+    named::Named,
+    options::{JobArgs, merge_job},
     submit::{payload, refuse_stdin},
 };
 use crate::Out;
@@ -39,16 +42,20 @@ use crate::Out;
 // A schedule cannot wait for single jobs. The option still parses, so that the refusal can say why.
 #[command(mut_arg("after", |option| option.hide(true)))]
 pub struct Add {
+    // This field comes first, because each of the others takes its argument out of the matches.
+    #[command(flatten)]
+    named: Named,
     /// Name of the schedule
     name: String,
     /// Handler that runs the jobs
-    handler: String,
+    #[arg(required_unless_present = "merge")]
+    handler: Option<String>,
     /// Input of each job; `-` reads stdin
     #[arg(allow_negative_numbers = true)]
     payload: Option<std::ffi::OsString>,
     /// Minute, hour, day, month and weekday, optionally preceded by seconds; or @daily, @hourly, @every 90m, ..
-    #[arg(long, value_name = "EXPRESSION")]
-    cron: String,
+    #[arg(long, value_name = "EXPRESSION", required_unless_present = "merge")]
+    cron: Option<String>,
     /// Time zone of the expression, such as Europe/Berlin [default: UTC]
     #[arg(long, visible_alias = "tz", value_name = "ZONE")]
     time_zone: Option<String>,
@@ -77,16 +84,36 @@ pub struct Add {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
+    merge: Merge,
+    #[command(flatten)]
     job: JobArgs,
     #[arg(skip)]
     condition: Definition,
 }
 
 impl Add {
+    fn replaces(&self) -> bool {
+        self.replace || self.merge.is_set
+    }
+
+    /// Returns the definition that the schedule has afterwards.
+    fn applied_to(&self, old: Option<wire::Schedule>, payload: Bytes, out: &Out) -> Result<wire::Schedule, Failure> {
+        let job = self.job.job(self.handler.as_deref().unwrap_or_default(), None)?;
+        let new = self.schedule(wire::NewJob { payload, ..job }, out);
+        match old {
+            Some(old) if self.merge.is_set => merge(&self.named, new, old),
+            _ if self.handler.is_some() && self.cron.is_some() => Ok(new),
+            _ => {
+                Err(format!("there is no schedule {}; to add it, name its handler and --cron", shown(&self.name))
+                    .into())
+            }
+        }
+    }
+
     fn schedule(&self, job: wire::NewJob, out: &Out) -> wire::Schedule {
         wire::Schedule {
             name: self.name.clone(),
-            cron: self.cron.clone(),
+            cron: self.cron.clone().unwrap_or_default(),
             time_zone: self.time_zone.clone().unwrap_or_default(),
             job: Some(job),
             overlap: self.overlap.as_str().into(),
@@ -98,6 +125,24 @@ impl Add {
             end_ms: self.end.map(|end| end.resolve("--end", out)),
         }
     }
+}
+
+/// Returns the old definition with the named settings of the new one.
+fn merge(named: &Named, new: wire::Schedule, old: wire::Schedule) -> Result<wire::Schedule, Failure> {
+    let names_zone = named.has("time_zone") || Timing::parse(&new.cron).is_ok_and(|timing| timing.zone.is_some());
+    Ok(wire::Schedule {
+        name: new.name,
+        time_zone: if names_zone { new.time_zone } else { old.time_zone },
+        job: Some(merge_job(named, new.job.unwrap_or_default(), old.job.unwrap_or_default())?),
+        cron: named.pick("cron", new.cron, old.cron),
+        overlap: named.pick("overlap", new.overlap, old.overlap),
+        catch_up: named.pick("catch_up", new.catch_up, old.catch_up),
+        catch_up_ms: named.pick("catch_up_within", new.catch_up_ms, old.catch_up_ms),
+        jitter_ms: named.pick("jitter", new.jitter_ms, old.jitter_ms),
+        clock_change: named.pick("clock_change", new.clock_change, old.clock_change),
+        start_ms: named.pick("start", new.start_ms, old.start_ms),
+        end_ms: named.pick("end", new.end_ms, old.end_ms),
+    })
 }
 
 impl Execute for Add {
@@ -121,25 +166,32 @@ impl Execute for Add {
 
 impl BoundPreview for Add {
     fn is_guarded(&self) -> bool {
-        self.replace
+        self.replaces()
     }
 
     async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
         let (now, condition) = confirm(context, &self.name).await?;
-        let job = self.job.job(&self.handler, None)?;
-        let verb = if self.replace { "Replace" } else { "Add" };
+        let old = if let Condition::Unchanged(old) = &condition { old.as_ref() } else { None };
+        // Stdin can be read only once, so `-` stands for itself here.
+        let payload = self.payload.clone().unwrap_or_default().into_encoded_bytes().into();
+        let new = self.applied_to(old.cloned(), payload, &context.out)?;
+        let job = new.job.clone().unwrap_or_default();
+        let verb = if self.merge.is_set && old.is_some() {
+            "Change"
+        } else if self.replace {
+            "Replace"
+        } else {
+            "Add"
+        };
         let mut preview = Preview::new(
             format!("{verb} schedule {}?", self.name),
             now,
-            format!("{} at {}, queue {}", job.handler, self.cron, job.queue),
+            format!("{} at {}, queue {}", job.handler, new.cron, job.queue),
         );
-        if let Condition::Unchanged(Some(old)) = &condition
-            && self.replace
-        {
-            // Stdin can be read only once, so `-` stands for itself here.
-            let payload = self.payload.clone().unwrap_or_default().into_encoded_bytes().into();
-            let new = self.schedule(wire::NewJob { payload, ..job }, &context.out);
+        if let Some(old) = old.filter(|_| self.replaces()) {
             preview.changes = Difference::between(settings(old), settings(&new));
+        }
+        if !self.merge.is_set {
             preview.warnings = preview.changes.iter().filter_map(omission).collect();
         }
         Ok(Bound::to(preview, Self { condition, ..self.clone() }))
@@ -149,7 +201,9 @@ impl BoundPreview for Add {
 /// Warns of a change that leaving out an option would make.
 fn omission(change: &Difference) -> Option<String> {
     let name = &change.name;
-    let Some(new) = &change.new else { return Some(format!("{name} is left out, so the schedule loses it")) };
+    let Some(new) = &change.new else {
+        return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
+    };
     let command = Add::augment_args(clap::Command::new("add"));
     let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;
     let is_default = option.get_default_values().iter().any(|default| default == new);
@@ -300,6 +354,50 @@ impl BoundPreview for Remove {
 }
 
 #[derive(Clone, Debug, Args)]
+pub struct Run {
+    /// Name of the schedule
+    name: String,
+    #[arg(skip)]
+    condition: Definition,
+}
+
+impl Execute for Run {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let client = checked_client(context, &self.name, &self.condition).await?;
+        let reply = change(&client, &self.name, Change::Run(true)).await?;
+        done(&self.name, &reply, &format!("submitted job {}", reply.job()), &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+impl BoundPreview for Run {
+    fn is_guarded(&self) -> bool {
+        false
+    }
+
+    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+        let status = find(&context.target()?.client_of_caller()?, &self.name).await?;
+        let after = status.as_ref().map_or_else(|| "nothing changes".into(), effect_of_run);
+        let (now, condition) = summary(status);
+        let preview = Preview::new(format!("Run schedule {} now?", self.name), now, after);
+        Ok(Bound::to(preview, Self { condition, ..self.clone() }))
+    }
+}
+
+fn effect_of_run(status: &wire::ScheduleStatus) -> String {
+    let overlap = status.schedule.as_ref().map_or("", |schedule| &schedule.overlap);
+    let last = status.last_job();
+    match states::from_number(status.last_state).filter(|state| !state.is_final()) {
+        Some(_) if status.last_superseded => format!("job {last} is cancelled, and a new one is submitted"),
+        Some(state) => format!("job {last} is still {state}, so --overlap {overlap} applies to the new run"),
+        None => "one job is submitted; the next times stay".into(),
+    }
+}
+
+#[derive(Clone, Debug, Args)]
 pub struct Backfill {
     /// Name of the schedule
     name: String,
@@ -416,7 +514,10 @@ type Definition = Condition<Option<wire::Schedule>>;
 
 /// Reads a schedule for a question. Returns it in words, and the condition that it stays so.
 async fn confirm(context: &Context, name: &str) -> Result<(String, Definition), Failure> {
-    let status = find(&context.target()?.client_of_caller()?, name).await?;
+    Ok(summary(find(&context.target()?.client_of_caller()?, name).await?))
+}
+
+fn summary(status: Option<wire::ScheduleStatus>) -> (String, Definition) {
     let words = match status.as_ref().map(schedules::schedule_row) {
         Some(row) => format!(
             "{} at {}, queue {}; {}",
@@ -427,7 +528,7 @@ async fn confirm(context: &Context, name: &str) -> Result<(String, Definition), 
         ),
         None => "there is no such schedule".into(),
     };
-    Ok((words, Condition::Unchanged(status.and_then(|status| status.schedule))))
+    (words, Condition::Unchanged(status.and_then(|status| status.schedule)))
 }
 
 /// Returns a client, unless the schedule differs from the confirmed one.
@@ -439,19 +540,29 @@ async fn checked_client(context: &Context, name: &str, condition: &Definition) -
 }
 
 async fn add(client: &Client, args: &Add, out: &Out) -> Result<(), Failure> {
-    let job =
-        wire::NewJob { payload: payload(args.payload.as_deref(), &out.caller)?, ..args.job.job(&args.handler, None)? };
-    if Timing::parse(&args.cron).is_ok_and(|timing| Cron::has_unusual_question_mark(timing.expression)) {
+    let payload = payload(args.payload.as_deref(), &out.caller)?;
+    let old = if args.merge.is_set { find(client, &args.name).await?.and_then(|status| status.schedule) } else { None };
+    let is_merged = old.is_some();
+    let schedule = args.applied_to(old, payload, out)?;
+    if Timing::parse(&schedule.cron).is_ok_and(|timing| Cron::has_unusual_question_mark(timing.expression)) {
         out.warn("--cron: `?` is read as `*`; it is usual only for the day of the month or of the week");
     }
-    let schedule = args.schedule(job, out);
     let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
-    let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replace, session: None };
+    let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replaces(), session: None };
     let reply = client.call(request, CALL_TIMEOUT).await?;
-    let what = if reply.changed { "added" } else { "exists already" };
+    let what = match (is_merged, reply.changed) {
+        (true, true) => "changed",
+        (true, false) => "has these settings already",
+        (false, true) => "added",
+        (false, false) => "exists already",
+    };
     let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
     // The schedule is there, whether this read succeeds or not.
     let read = client.schedules(&args.name, CALL_TIMEOUT).await.map(|reply| reply.schedules).unwrap_or_default();
+    let what = match read.first().filter(|status| status.last_superseded) {
+        Some(status) => format!("{what}; the next run cancels job {} of the old definition", status.last_job()),
+        None => what,
+    };
     let upcoming = read.into_iter().next().map(|status| status.upcoming_ms).filter(|times| !times.is_empty());
     print(&args.name, &reply, &what, &upcoming.unwrap_or_else(|| Vec::from_iter(reply.next_ms)), out)
 }
@@ -466,10 +577,13 @@ fn done(name: &str, reply: &ScheduleReply, what: &str, out: &Out) -> Result<(), 
 }
 
 fn print(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64], out: &Out) -> Result<(), Failure> {
-    let ScheduleReply { changed, next_ms, submitted, index } = reply;
-    let json = json!({
+    let ScheduleReply { changed, next_ms, submitted, index, job } = reply;
+    let mut json = json!({
         "name": name, "changed": changed, "next_ms": next_ms, "upcoming_ms": upcoming_ms, "submitted": submitted, "index": index,
     });
+    if let Some(job) = job {
+        json["job"] = json!(job);
+    }
     let times = ["; next at", ", then", " and"].into_iter().zip(upcoming_ms);
     let times = String::from_iter(times.map(|(word, at_ms)| format!("{word} {} UTC", values::date_time(*at_ms))));
     out.print(&json, || format!("schedule {}: {what}{times}", plain(name)))

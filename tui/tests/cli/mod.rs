@@ -125,7 +125,7 @@ fn invalid_arguments_give_one_line_and_exit_code_2() {
         (
             &["schedule"],
             "'raftdeck schedule' requires a subcommand but one was not provided [subcommands: add, list, history, pause, \
-             resume, remove, backfill, help]",
+             resume, remove, run, backfill, help]",
         ),
         (&["pause"], "the following required arguments were not provided: <QUEUE>"),
         (&["resume"], "the following required arguments were not provided: <QUEUE>"),

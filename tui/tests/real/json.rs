@@ -149,6 +149,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     let schedules = [
         &["schedule", "add", "s", "echo", "x", "--cron", "0 6 * * *", "--json"][..],
         &["schedule", "list", "--json"],
+        &["schedule", "run", "s", "--json"],
         &["schedule", "backfill", "s", "--from", "2026-01-01T00:00:00Z", "--to", "2026-01-02T12:00:00Z", "--json"],
         &["schedule", "history", "s", "--json"],
         &["schedule", "remove", "s", "--json"],

@@ -12,7 +12,7 @@ use crate::{
     job::event::{JobEvent, JobSpan},
     limits::{BACKFILL_MAX, ERROR_BYTES_MAX},
     schedule::Fire,
-    state::{Jobs, ledger::Holding},
+    state::{Jobs, firing::Trigger, ledger::Holding},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +115,8 @@ impl Jobs {
         if times.len() > BACKFILL_MAX {
             return Err(ScheduleRefusal::TooManyTimes { limit: BACKFILL_MAX as u64 });
         }
-        let submitted: Vec<_> = times.into_iter().filter_map(|time_ms| self.fire(name, time_ms, false, at)).collect();
+        let submitted: Vec<_> =
+            times.into_iter().filter_map(|time_ms| self.fire(name, time_ms, Trigger::Backfill, at)).collect();
         let count = submitted.len() as u64;
         events.extend(JobSpan::of(submitted).map(|jobs| JobEvent::Submitted { jobs }));
         self.schedule_outcome(name, count > 0, count)

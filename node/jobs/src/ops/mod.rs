@@ -27,6 +27,7 @@ mod report;
 mod requeue;
 mod resume;
 mod retry;
+mod run_schedule;
 mod set_limits;
 mod set_schedule;
 mod set_share;
@@ -39,8 +40,8 @@ mod trim;
 pub use self::{
     ack::*, bulk_step::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*,
     fail::*, free::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*,
-    requeue::*, resume::*, retry::*, set_limits::*, set_schedule::*, set_share::*, submit::*, submit_checked::*,
-    trim::*,
+    requeue::*, resume::*, retry::*, run_schedule::*, set_limits::*, set_schedule::*, set_share::*, submit::*,
+    submit_checked::*, trim::*,
 };
 
 use std::fmt;
@@ -98,6 +99,7 @@ pub enum Op {
     BulkStep(BulkStep),
     SetShare(SetShare),
     Free(Free),
+    RunSchedule(RunSchedule),
 }
 
 /// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
@@ -134,7 +136,7 @@ pub enum Reply {
     },
     /// One for each lease.
     Released(Vec<Result<Settled, LeaseRefusal>>),
-    /// The reply to all operations on schedules.
+    /// The reply to setting or changing a schedule.
     Scheduled(Result<ScheduleOutcome, ScheduleRefusal>),
     Deleted {
         /// These have not finished, and stay.
@@ -155,6 +157,7 @@ pub enum Reply {
     BulkStepped(Result<u64, OutdatedSelection>),
     ShareSet(Result<(), TooManyShares>),
     Freed(Freed),
+    ScheduleRan(Result<RunOutcome, RunRefusal>),
 }
 
 impl Reply {
@@ -179,6 +182,7 @@ impl Reply {
             Self::Retried(outcome) => refusal(outcome),
             Self::QueuePaused(outcome) => refusal(outcome),
             Self::Scheduled(outcome) => refusal(outcome),
+            Self::ScheduleRan(outcome) => refusal(outcome),
             Self::LimitsSet(outcome) => refusal(outcome),
             Self::JobChanged(outcome) => refusal(outcome),
             Self::Reported(outcome) => refusal(outcome),
@@ -221,6 +225,7 @@ macro_rules! for_request {
             Op::Release($request) => $do,
             Op::SetSchedule($request) => $do,
             Op::ChangeSchedule($request) => $do,
+            Op::RunSchedule($request) => $do,
             Op::Delete($request) => $do,
             Op::SendEvent($request) => $do,
             Op::SetLimits($request) => $do,
@@ -290,6 +295,7 @@ impl Op {
             Op::Release(request) => Reply::Released(request.apply(jobs, at, events)),
             Op::SetSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
             Op::ChangeSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
+            Op::RunSchedule(request) => Reply::ScheduleRan(request.apply(jobs, at, events)),
             Op::DeliverResults(request) => {
                 request.apply(jobs, at, events);
                 Reply::Delivered
@@ -364,6 +370,7 @@ impl Operation for Op {
         match self {
             Self::Submit(_)
             | Self::SetSchedule(_)
+            | Self::RunSchedule(_)
             | Self::ChangeSchedule(ChangeSchedule { change: ScheduleChange::Backfill { .. }, .. })
             | Self::Retry(Retry { record: Some(_), .. }) => 100,
             // The rest is for the results of the jobs that run already.

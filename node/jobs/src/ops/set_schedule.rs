@@ -1,6 +1,6 @@
 //! Set a schedule: adds it, or replaces the one of that name.
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature};
 use raftdeck_types::{
     Name, Subject,
     validation::{Invalid, name},
@@ -104,6 +104,11 @@ impl Jobs {
         };
         if changed {
             self.schedules.set(name, (**schedule).clone(), at.now_ms);
+            if self.format.has(Feature::SupersededJobs)
+                && let Some(state) = self.schedules.states.get_mut(name)
+            {
+                state.is_last_job_outdated = state.last_job.is_some();
+            }
         }
         if changed || self.ledger.payer(Holding::Schedules, name).is_none() {
             self.ledger.charge_caller(Holding::Schedules, name, request.data_bytes());

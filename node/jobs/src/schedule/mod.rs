@@ -21,7 +21,7 @@ use raftdeck_types::{
     JobId, Name, Subject,
     validation::{Invalid, at_most},
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use self::extras::Stored;
 use crate::{choice::choice, job::new_job::NewJob, limits::*};
@@ -91,6 +91,13 @@ pub struct ScheduleState {
     pub last_job: Option<JobId>,
     /// The length of its history.
     pub(crate) fires: u32,
+    /// The definition has changed since the last job was submitted. A row without this flag ends before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not", deserialize_with = "read_last_flag")]
+    pub(crate) is_last_job_outdated: bool,
+}
+
+fn read_last_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(bool::deserialize(deserializer).unwrap_or_default())
 }
 
 /// What came of a time of a schedule.
@@ -238,7 +245,7 @@ impl Schedule {
 
 impl ScheduleState {
     fn new() -> Self {
-        Self { next_ms: None, paused: None, last_job: None, fires: 0 }
+        Self { next_ms: None, paused: None, last_job: None, fires: 0, is_last_job_outdated: false }
     }
 }
 

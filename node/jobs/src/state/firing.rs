@@ -1,7 +1,7 @@
-//! What happens when the time of a schedule has come.
+//! What happens when the time of a schedule has come, or a run is requested.
 
 use raftdeck_machine::{At, Feature};
-use raftdeck_types::{JobId, Name};
+use raftdeck_types::{JobId, JobState, Name};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Jobs, ledger::Holding};
@@ -18,6 +18,28 @@ use crate::{
 /// The price of a time in a history, without the name of its schedule.
 const FIRE_BYTES: usize = 100;
 
+/// What starts a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    Clock,
+    /// Its jobs may overlap.
+    Backfill,
+    /// Its job has neither jitter nor delay.
+    Manual,
+}
+
+/// What a run is going to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RunPlan {
+    Submit,
+    SubmitAfter(JobId),
+    CancelAndSubmit(JobId),
+    /// The run is skipped, because this job has not finished.
+    Overlapped(JobId),
+    /// The run is skipped, because the group or the share has too many jobs.
+    Full,
+}
+
 impl Jobs {
     /// Handles the schedule that has been due for longest. Returns false if none is due, else adds the job that was submitted.
     pub(crate) fn fire_due(&mut self, at: At, submitted: &mut Vec<JobId>) -> bool {
@@ -30,20 +52,47 @@ impl Jobs {
             self.note_fire(&name, due_ms, Fire::Missed);
             self.schedules.plan(&name, from_ms - 1);
         } else {
-            submitted.extend(self.fire(&name, due_ms, true, at));
+            submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
             self.schedules.plan(&name, due_ms);
         }
         true
     }
 
-    /// Submits the job of a schedule for one of its times, unless it must not overlap and would.
-    pub(crate) fn fire(&mut self, name: &Name, time_ms: u64, may_not_overlap: bool, at: At) -> Option<JobId> {
-        let schedule = self.schedules.get(name)?;
-        let (overlap, mut options) = (schedule.overlap, schedule.extras.options.clone());
-        let run_at_ms = time_ms.saturating_add(part(name, time_ms, schedule.jitter_ms));
-        let job = NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() };
-        let last = self.schedules.states.get(name)?.last_job.and_then(|last| self.live.get(&last));
-        let last = last.as_deref().filter(|_| may_not_overlap && overlap != Overlap::Allow);
+    /// Returns the job of a replaced definition that the next run cancels, because it would block that run.
+    ///
+    /// Running beside that job is no alternative: its next attempt could overlap, and it keeps its unique and ordering keys.
+    pub fn superseded_job(&self, name: &str) -> Option<JobId> {
+        let (schedule, state) = self.schedule(name).filter(|(_, state)| state.is_last_job_outdated)?;
+        let last = self.live.get(&state.last_job?)?;
+        let has_key = last.options.unique().is_some() || last.options.key().is_some();
+        let blocks = schedule.overlap != Overlap::Allow || has_key;
+        let runs_every_time = schedule.overlap == Overlap::Allow || schedule.catch_up == CatchUp::All;
+        let is_stuck = match last.state {
+            JobState::Retryable => true,
+            // Its backoff has just ended, or perhaps no worker serves the old queue or handler.
+            JobState::Available => last.attempt > 0 || !runs_every_time,
+            _ => false,
+        };
+        (blocks && is_stuck).then_some(last.id)
+    }
+
+    /// Decides about a run. Returns `None` if there is no such schedule.
+    pub(crate) fn plan_run(&self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<RunPlan> {
+        let (schedule, state) = self.schedule(name)?;
+        let is_short = self.queue_counts(&schedule.job.queue).live() < SHORT_QUEUE_JOBS;
+        let is_full = self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short);
+        let owner = self.ledger.payer(Holding::Schedules, name);
+        let superseded = self.superseded_job(name).filter(|_| trigger != Trigger::Backfill);
+        // A superseded job makes room for its successor.
+        let makes_room = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
+        if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!makes_room).into()).is_some()) {
+            return Some(RunPlan::Full);
+        }
+        if let Some(superseded) = superseded {
+            return Some(RunPlan::CancelAndSubmit(superseded));
+        }
+        let last = state.last_job.and_then(|last| self.live.get(&last));
+        let last = last.as_deref().filter(|_| trigger != Trigger::Backfill && schedule.overlap != Overlap::Allow);
         // The last job is in the way only because this time was missed, or because that job was made up or had to wait for one that was.
         let is_made_up = |last: &Job| {
             let was_late =
@@ -54,31 +103,48 @@ impl Jobs {
         let in_turn = self.format.has(Feature::ScheduleTimes)
             && schedule.catch_up == CatchUp::All
             && last.is_some_and(is_made_up);
-        let is_short = self.queue_counts(&job.queue).live() < SHORT_QUEUE_JOBS;
+        Some(match last {
+            None => RunPlan::Submit,
+            Some(last) if in_turn => RunPlan::SubmitAfter(last.id),
+            Some(last) if schedule.overlap == Overlap::Skip => RunPlan::Overlapped(last.id),
+            Some(last) => RunPlan::CancelAndSubmit(last.id),
+        })
+    }
+
+    /// Submits the job of a schedule for one of its times, unless it must not overlap and would.
+    pub(crate) fn fire(&mut self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<JobId> {
+        let plan = self.plan_run(name, time_ms, trigger, at)?;
+        let schedule = self.schedules.get(name)?;
+        let mut options = schedule.extras.options.clone();
+        let job = if trigger == Trigger::Manual {
+            NewJob { delay_ms: 0, ..schedule.job.clone() }
+        } else {
+            let run_at_ms = time_ms.saturating_add(part(name, time_ms, schedule.jitter_ms));
+            NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() }
+        };
         let owner = self.ledger.payer(Holding::Schedules, name).cloned();
-        let is_beyond_share = owner.as_ref().is_some_and(|owner| self.ledger.refusal(owner, 1).is_some());
         let caller = std::mem::replace(&mut self.ledger.caller, owner);
-        let fire = match last.map(|last| last.id) {
-            _ if is_beyond_share => Fire::Full,
-            _ if self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short) => Fire::Full,
-            Some(last) if in_turn => {
+        let fire = match plan {
+            RunPlan::Full => Fire::Full,
+            RunPlan::Overlapped(_) => Fire::Overlapped,
+            RunPlan::Submit => self.submit_scheduled(name, time_ms, &job, options, at),
+            RunPlan::SubmitAfter(last) => {
                 // A suspended job waits for an operator instead.
                 let waits = !options.contains(&JobOption::Suspended);
                 options.extend(waits.then_some(JobOption::After { job: last, if_failed: IfFailed::Run }));
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }
-            Some(_) if overlap == Overlap::Skip => Fire::Overlapped,
-            last => {
-                if let Some(last) = last {
-                    self.change(last, at, |job| job.cancel(at));
-                }
+            RunPlan::CancelAndSubmit(last) => {
+                self.change(last, at, |job| job.cancel(at));
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }
         };
         self.ledger.caller = caller;
         self.note_fire(name, time_ms, fire);
         let Fire::Submitted(id) = fire else { return None };
-        self.schedules.states.get_mut(name)?.last_job = Some(id);
+        let state = self.schedules.states.get_mut(name)?;
+        state.last_job = Some(id);
+        state.is_last_job_outdated = false;
         Some(id)
     }
 

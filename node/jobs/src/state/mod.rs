@@ -10,7 +10,7 @@ pub(crate) mod block;
 pub(crate) mod dependencies;
 pub(crate) mod excerpt;
 mod fairness;
-mod firing;
+pub(crate) mod firing;
 pub(crate) mod idempotency;
 pub(crate) mod lease;
 pub(crate) mod ledger;

@@ -110,6 +110,10 @@ impl Jobs {
             Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
             }
+            Op::RunSchedule(run) => {
+                let adds_job = self.superseded_job(&run.name).is_none();
+                self.ledger.refusal(self.ledger.payer(Holding::Schedules, &run.name)?, adds_job.into())
+            }
             Op::Claim(claim) => self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
                 usage.of(Holding::Leases).bytes > share / ALLOWANCE
             }),

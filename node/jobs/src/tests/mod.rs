@@ -10,6 +10,7 @@ mod options_model;
 mod pipelines;
 mod random;
 mod schedule_model;
+mod schedule_runs;
 mod scheduled;
 mod sessions;
 mod shares;
@@ -25,9 +26,9 @@ pub(crate) use crate::{
     IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken, LimitsOutcome,
     LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress, Purge,
     QueueLimits, Quiet, Rate, Readings, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry,
-    RetryOutcome, RetryRefusal, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, SendEvent, SessionCall,
-    SessionId, SessionRefusal, SetLimits, SetSchedule, Settled, Submit, SubmitRefusal, Submitted, Unique, Until,
-    WorkerRefusal, Zone, limits::*, validate_bulk,
+    RetryOutcome, RetryRefusal, RunOutcome, RunRefusal, RunSchedule, Schedule, ScheduleChange, ScheduleOutcome,
+    ScheduleRefusal, SendEvent, SessionCall, SessionId, SessionRefusal, SetLimits, SetSchedule, Settled, Submit,
+    SubmitRefusal, Submitted, Unique, Until, WorkerRefusal, Zone, limits::*, validate_bulk,
 };
 pub(crate) use bytes::Bytes;
 pub(crate) use raftdeck_machine::{Answer, Key, Service as _, SessionLimits, decode_record, digest, encode_record};

@@ -264,6 +264,7 @@ impl Model {
                 Reply::Released(leases.iter().map(|&lease| self.release(lease, *delay_ms)).collect())
             }
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
+            Op::RunSchedule(request) => Reply::ScheduleRan(self.run_schedule(request)),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
             Op::Retry(Retry { record: Some(requeue), .. }) => Reply::Retried(self.requeue(requeue)),
             Op::Delete(_) | Op::SetShare(_) | Op::Free(_) | Op::BulkStep(_) => {

@@ -80,6 +80,7 @@ enum Action {
     Purge(u64),
     SetSchedule(Box<SetSchedule>),
     ChangeSchedule(ChangeSchedule),
+    RunSchedule(RunSchedule),
     Tick,
     Open,
     /// Repeats a call of a session, counted back from the latest, like a second attempt or a late message.
@@ -164,6 +165,7 @@ fn action() -> impl Strategy<Value = Action> {
         3 => pause,
         2 => purge,
         2 => set_schedule().prop_map(|request| Action::SetSchedule(Box::new(request))),
+        1 => select(vec!["s", "t"]).prop_map(|name| Action::RunSchedule(RunSchedule { name: name.into() })),
         2 => change_schedule().prop_map(Action::ChangeSchedule),
         5 => Just(Action::Tick),
         3 => Just(Action::Open),
@@ -394,6 +396,7 @@ impl Bench {
             Action::Pause(queue, paused) => Op::PauseQueue(PauseQueue { queue: queue.into(), paused }),
             Action::Purge(older_than_ms) => Op::Purge(Purge { queue: None, state: None, older_than_ms }),
             Action::SetSchedule(request) => Op::SetSchedule(*request),
+            Action::RunSchedule(request) => Op::RunSchedule(request),
             Action::ChangeSchedule(request) => Op::ChangeSchedule(request),
             Action::Tick => Op::Tick,
             Action::Open => Op::OPEN_SESSION,

@@ -110,6 +110,21 @@ impl Model {
         Ok(ScheduleOutcome { changed, next_ms: known.next_ms, submitted: 0 })
     }
 
+    pub(super) fn run_schedule(&mut self, RunSchedule { name }: &RunSchedule) -> Result<RunOutcome, RunRefusal> {
+        let place = self.schedules.iter().position(|known| known.name == *name);
+        let place = place.ok_or_else(|| RunRefusal::Unknown { name: name.clone() })?;
+        let known = &self.schedules[place];
+        let last = self.jobs.iter().find(|row| Some(row.id) == known.last_job && !row.state.is_final());
+        if let Some(last) = last.filter(|_| known.schedule.overlap == Overlap::Skip) {
+            return Err(RunRefusal::Overlapped { job: last.id, state: last.state });
+        }
+        let is_free = |time_ms: &u64| !time_ms.is_multiple_of(1000) && !known.fires.contains_key(time_ms);
+        let time_ms = (self.now_ms..u64::MAX).find(is_free).unwrap();
+        self.fire(place, time_ms, false);
+        let known = &self.schedules[place];
+        Ok(RunOutcome { job: known.last_job.unwrap(), next_ms: known.next_ms })
+    }
+
     /// Handles the next time that is due.
     pub(super) fn fire_due(&mut self) -> bool {
         let now_ms = self.now_ms;
@@ -129,7 +144,8 @@ impl Model {
 
     fn fire(&mut self, place: usize, time_ms: u64, may_overlap: bool) {
         let Planned { schedule, last_job, .. } = &self.schedules[place];
-        let (job, overlap) = (NewJob { run_at_ms: Some(time_ms), ..schedule.job.clone() }, schedule.overlap);
+        let (job, overlap) =
+            (NewJob { run_at_ms: Some(time_ms.min(self.now_ms)), ..schedule.job.clone() }, schedule.overlap);
         let is_live = |id: &JobId| self.jobs.iter().any(|row| row.id == *id && !row.state.is_final());
         if let Some(last) = last_job.filter(|last| !may_overlap && is_live(last)) {
             match overlap {

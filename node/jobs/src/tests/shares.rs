@@ -241,3 +241,17 @@ fn freeing_forgets_the_handlers_that_have_no_worker() {
     assert_eq!(Vec::from_iter(log.jobs().handlers()), ["new", "other"]);
     assert_eq!(log.jobs().usage("shop").of(Holding::RegisteredHandlers).count, 1);
 }
+
+#[test]
+fn a_manual_run_is_charged_to_the_user_of_the_schedule_and_a_superseded_job_makes_room() {
+    let mut log = with_share(None, Some(1));
+    let run = by("admin", Op::RunSchedule(RunSchedule { name: "s".into() }));
+    log.apply(set_schedule("shop", "s", "wrong"));
+    log.apply(run.clone());
+    assert!(!is_admitted(&log, &run));
+    assert_eq!(log.apply(run.clone()), Reply::ScheduleRan(Err(RunRefusal::Full)));
+    log.apply(set_schedule("shop", "s", "right"));
+    assert!(is_admitted(&log, &run));
+    assert_eq!(log.apply(run).refusal(), None);
+    assert_eq!(log.jobs().usage("shop").of(Holding::Jobs).count, 1);
+}

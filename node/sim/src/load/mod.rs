@@ -2,6 +2,7 @@
 //! the answers against each other.
 
 mod bulk;
+mod corrections;
 mod features;
 pub(crate) mod operator;
 mod promises;
@@ -18,7 +19,7 @@ use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
-use self::{features::Features, operator::Operator, promises::Promises};
+use self::{corrections::Corrections, features::Features, operator::Operator, promises::Promises};
 use crate::{
     cluster::{Cluster, Steer, event::ClusterEvent},
     violation::Violation,
@@ -74,6 +75,7 @@ pub(crate) struct Workload {
     has_keys: bool,
     has_leaving_callers: bool,
     operator: Option<Operator>,
+    corrections: Option<Corrections>,
     features: Features,
     promises: Promises,
 }
@@ -81,7 +83,13 @@ pub(crate) struct Workload {
 impl Workload {
     pub(crate) fn new(seed: u64, has_keys: bool) -> Workload {
         let has_leaving_callers = seed.is_multiple_of(LEAVING_EVERY);
-        Workload { has_keys, has_leaving_callers, operator: Operator::of(seed), ..Workload::default() }
+        Workload {
+            has_keys,
+            has_leaving_callers,
+            operator: Operator::of(seed),
+            corrections: Corrections::of(seed),
+            ..Workload::default()
+        }
     }
 
     /// Resumes queues that the operator left paused.
@@ -116,6 +124,9 @@ impl Workload {
             && let Some((ticket, op)) = self.features.ask(cluster, node, rng)?
         {
             self.promises.asked(ticket, op, cluster.now_us());
+        }
+        if let Some(corrections) = &mut self.corrections {
+            corrections.ask(cluster, node, rng)?;
         }
         let leaders = cluster.leaders();
         // A client that does not know the new leader reads from the old one: this is where stale reads would happen.
@@ -252,6 +263,9 @@ impl Workload {
             self.leases.extend(jobs.iter().map(|j| (j.id, j.token)));
             let surplus = self.leases.len().saturating_sub(50);
             self.leases.drain(..surplus);
+        }
+        if let Some(corrections) = &mut self.corrections {
+            corrections.answered(ticket, applied)?;
         }
         self.features.answered(ticket, applied)?;
         self.promises.answered(ticket, applied);

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    Backoff, ChangeSchedule, Extras, Fire, Invalid, JobId, Jobs, Name, NewJob, Op, Reply, Schedule, ScheduleChange,
-    ScheduleOutcome, ScheduleRefusal, ScheduleState, SetSchedule, Timing, Zone,
+    Backoff, ChangeSchedule, Extras, Fire, Invalid, JobId, Jobs, Name, NewJob, Op, Reply, RunOutcome, RunRefusal,
+    RunSchedule, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, ScheduleState, SetSchedule, Timing, Zone,
 };
 use raftdeck_protocol::{LocalGroup as _, unexpected};
 use raftdeck_raft::Index;
@@ -76,6 +76,7 @@ impl Serve for wire::SetScheduleRequest {
 impl Serve for wire::ChangeScheduleRequest {
     fn into_op(self) -> Result<Op, Status> {
         let change = match self.change {
+            Some(Change::Run(_)) => return Ok(Op::RunSchedule(RunSchedule { name: self.name.into() })),
             Some(Change::Pause(note)) => ScheduleChange::Pause { note },
             Some(Change::Resume(_)) => ScheduleChange::Resume,
             Some(Change::Remove(_)) => ScheduleChange::Remove,
@@ -91,8 +92,22 @@ impl Serve for wire::ChangeScheduleRequest {
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
-        schedule_reply(index, reply)
+        match reply {
+            Reply::ScheduleRan(outcome) => run_reply(index, outcome),
+            reply => schedule_reply(index, reply),
+        }
     }
+}
+
+fn run_reply(index: Index, outcome: Result<RunOutcome, RunRefusal>) -> Result<wire::ScheduleReply, Status> {
+    let RunOutcome { job, next_ms } = outcome.map_err(|refusal| match &refusal {
+        // No other refusal may have this code, which says that another group may have the schedule.
+        RunRefusal::Unknown { .. } => Status::not_found(refusal.to_string()),
+        RunRefusal::Overlapped { .. } | RunRefusal::Duplicate => Status::already_exists(refusal.to_string()),
+        RunRefusal::Full => Status::resource_exhausted(refusal.to_string()),
+        RunRefusal::Submit(_) => Status::out_of_range(refusal.to_string()),
+    })?;
+    Ok(wire::ScheduleReply { changed: true, next_ms, submitted: 1, index: index.0, job: Some(job.0) })
 }
 
 fn schedule_reply(index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
@@ -104,7 +119,7 @@ fn schedule_reply(index: Index, reply: Reply) -> Result<wire::ScheduleReply, Sta
             Status::out_of_range(refusal.to_string())
         }
     })?;
-    Ok(wire::ScheduleReply { changed, next_ms, submitted, index: index.0 })
+    Ok(wire::ScheduleReply { changed, next_ms, submitted, index: index.0, job: None })
 }
 
 fn zone(name: &str) -> Result<Zone, Status> {
@@ -170,7 +185,7 @@ impl Group {
 /// A schedule with its payload, its history and its next times.
 fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
     let (schedule, state) = jobs.schedule(name)?;
-    let mut status = to_wire(name, schedule, state);
+    let mut status = to_wire(jobs, name, schedule, state);
     if let Some(job) = status.schedule.as_mut().and_then(|schedule| schedule.job.as_mut()) {
         job.payload = schedule.job.payload.clone();
     }
@@ -185,10 +200,10 @@ fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
 
 fn page(jobs: &Jobs, after: &str) -> Vec<wire::ScheduleStatus> {
     let next = jobs.schedules_after(after).take(READ_AT_ONCE);
-    next.map(|(name, schedule, state)| to_wire(name, schedule, state)).collect()
+    next.map(|(name, schedule, state)| to_wire(jobs, name, schedule, state)).collect()
 }
 
-fn to_wire(name: &str, schedule: &Schedule, state: &ScheduleState) -> wire::ScheduleStatus {
+fn to_wire(jobs: &Jobs, name: &str, schedule: &Schedule, state: &ScheduleState) -> wire::ScheduleStatus {
     let NewJob { queue, handler, priority, max_attempts, timeout_ms, backoff, delay_ms, .. } = &schedule.job;
     let mut job = wire::NewJob {
         handler: handler.to_string(),
@@ -219,6 +234,7 @@ fn to_wire(name: &str, schedule: &Schedule, state: &ScheduleState) -> wire::Sche
         next_ms: state.next_ms,
         paused: state.paused.clone(),
         last_job: state.last_job.map(|job| job.0),
+        last_superseded: jobs.superseded_job(name).is_some(),
         ..wire::ScheduleStatus::default()
     }
 }

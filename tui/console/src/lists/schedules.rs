@@ -41,6 +41,7 @@ pub(crate) const LIST: List = List {
             "pause the schedule, or resume it",
             Does::Apply(Operation::new("schedule pause", Arity::Each).undone_by("schedule resume")),
         ),
+        on(&["r"], "run-schedule", "run the schedule now", Does::Apply(Operation::new("schedule run", Arity::Each))),
         on(&["A"], "add-schedule", "add a schedule", Does::Form(&ADD)),
         on(
             &["D"],

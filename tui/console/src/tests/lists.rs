@@ -115,6 +115,15 @@ fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
 }
 
 #[test]
+fn one_key_runs_a_schedule() {
+    let mut console = TestConsole::healthy();
+    console.keys("8");
+    answer_flow(&mut console);
+    let asked = console.keys("r");
+    assert_eq!(console.bind_and_confirm(asked), [run(2, "schedule run report")]);
+}
+
+#[test]
 fn schedules_limits_and_workers_have_their_actions() {
     let mut console = TestConsole::healthy();
     console.keys("8");

@@ -20,7 +20,8 @@ const EXAMPLES: &str = "submit echo; job 1 --output; cancel 1; retry 1; terminat
     limit q --none; event e; purge 1; restart --rolling; add n6; remove n5; transfer n1; drain n1; move 1 n1 n2; snapshot n1; kill n1; \
     cut n1; link n1 n2 --loss 1%; disk n1 --full; freeze n1; clock n1 --offset 1s; timeout n1; backup f; record f; scenario f; \
     schedule add s echo --cron x; schedule history s; schedule pause s; schedule resume s; schedule remove s; \
-    schedule backfill s --from 0; cert client c --role viewer; user set u --role viewer; user disable u; user remove u; \
+    schedule backfill s --from 0; schedule run s; \
+    cert client c --role viewer; user set u --role viewer; user disable u; user remove u; \
     token create u; token revoke u 1; keys get k; keys put k v; keys delete k; keys revoke 1f; keys watch k; heal n1; \
     config apply f; config address n1 --api h:1; \
     share set u --jobs 1; share remove u; share free u";
@@ -94,7 +95,8 @@ fn a_line_has_usage_completion_and_history() {
         ("link n1 ", "link n1 n1 "),
         ("cut n1,n4", "cut n1,n4 "),
         ("schedule pa", "schedule pause "),
-        ("schedule r", "schedule re"),
+        ("schedule ru", "schedule run "),
+        ("schedule add s --cat", "schedule add s --catch-up"),
         ("jobs --state di", "jobs --state discarded "),
         ("pause d", "pause default "),
         ("theme l", "theme light "),

@@ -312,10 +312,13 @@ pub(crate) fn json_option() -> Arg {
 fn words_of(verb: &Verb, given: &ArgMatches) -> Vec<String> {
     let mut words: Vec<String> = verb.name.split(' ').map(str::to_owned).collect();
     let mut dashed = Vec::new();
+    // In a merge, naming a default differs from leaving the option out.
+    let is_merge = matches!(given.try_get_one::<bool>("merge"), Ok(Some(true)));
     for argument in verb.parser().arg(json_option()).get_arguments() {
         let id = argument.get_id().as_str();
         let values: Vec<_> = given.get_raw(id).into_iter().flatten().collect();
-        if given.value_source(id) != Some(ValueSource::CommandLine) || values == argument.get_default_values() {
+        let is_redundant = values == argument.get_default_values() && !is_merge;
+        if given.value_source(id) != Some(ValueSource::CommandLine) || is_redundant {
             continue;
         }
         let name = || argument.get_long().map(|name| format!("--{name}"));

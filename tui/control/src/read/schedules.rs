@@ -125,6 +125,13 @@ pub fn trouble(status: &ScheduleStatus) -> Option<String> {
     let error = (!status.last_error.is_empty())
         .then(|| format!(" (attempt {}: {})", status.last_attempt, plain(&status.last_error)));
     let skips = status.schedule.as_ref().is_some_and(|schedule| schedule.overlap == "skip") && status.next_ms.is_some();
-    let blocks = if skips && !state.is_final() { "; times are left out until it has finished" } else { "" };
-    (is_stuck || error.is_some()).then(|| format!("job {id} is {state}{}{blocks}", error.unwrap_or_default()))
+    let blocks = if status.last_superseded {
+        "; its definition was replaced, so the next run cancels it"
+    } else if skips && !state.is_final() {
+        "; times are left out until it has finished"
+    } else {
+        ""
+    };
+    (is_stuck || status.last_superseded || error.is_some())
+        .then(|| format!("job {id} is {state}{}{blocks}", error.unwrap_or_default()))
 }

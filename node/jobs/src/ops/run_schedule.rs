@@ -1,0 +1,112 @@
+//! Run a schedule now, even a paused one. The run follows the overlap policy, enters the history, and moves no other time.
+
+use raftdeck_machine::At;
+use raftdeck_types::{
+    JobId, JobState, Name, Subject,
+    validation::{Invalid, name},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{SubmitRefusal, job_op::JobOp};
+use crate::{
+    JobOption, Schedule, Until,
+    job::event::{JobEvent, JobSpan},
+    state::{
+        Jobs,
+        firing::{RunPlan, Trigger},
+    },
+};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunSchedule {
+    pub name: Name,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunOutcome {
+    pub job: JobId,
+    /// When the schedule fires next. `None` if it is paused or has ended.
+    pub next_ms: Option<u64>,
+}
+
+/// Why a schedule did not run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum RunRefusal {
+    #[error("there is no schedule {name}")]
+    Unknown { name: Name },
+    #[error("the schedule allows no overlap, and its job {job} is {state}: wait for that job, or cancel it")]
+    Overlapped { job: JobId, state: JobState },
+    #[error("another job holds the unique key of the schedule")]
+    Duplicate,
+    #[error("the backlog is full, or the user who set the schedule has reached its share")]
+    Full,
+    #[error("{0}")]
+    Submit(SubmitRefusal),
+}
+
+impl JobOp for RunSchedule {
+    type Reply = Result<RunOutcome, RunRefusal>;
+
+    fn describe(&self) -> String {
+        format!("run schedule {}", self.name)
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        name(Subject::ScheduleName, &self.name)
+    }
+
+    fn weight_bytes(&self) -> usize {
+        16 + self.name.len()
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        let outcome = jobs.run_schedule(&self.name, at);
+        match &outcome {
+            Ok(run) => events.extend(JobSpan::of([run.job]).map(|jobs| JobEvent::Submitted { jobs })),
+            Err(refusal) => events.push(JobEvent::Refused { reason: refusal.to_string() }),
+        }
+        outcome
+    }
+}
+
+impl Jobs {
+    fn run_schedule(&mut self, name: &Name, at: At) -> Result<RunOutcome, RunRefusal> {
+        let unknown = || RunRefusal::Unknown { name: name.clone() };
+        let (schedule, state) = self.schedule(name).ok_or_else(unknown)?;
+        let next_ms = state.next_ms;
+        // The history has one row for each time, and whole seconds belong to the expression.
+        let mut time_ms = at.now_ms;
+        while time_ms.is_multiple_of(1000) || self.schedules.fire_at(name, time_ms).is_some() {
+            time_ms += 1;
+        }
+        let plan = self.plan_run(name, time_ms, Trigger::Manual, at).ok_or_else(unknown)?;
+        self.check_run(schedule, plan, at)?;
+        let job = self.fire(name, time_ms, Trigger::Manual, at).ok_or(RunRefusal::Duplicate)?;
+        Ok(RunOutcome { job, next_ms })
+    }
+
+    /// Refuses a run that would submit no job, before it cancels or replaces another one.
+    fn check_run(&self, schedule: &Schedule, plan: RunPlan, at: At) -> Result<(), RunRefusal> {
+        let cancelled = match plan {
+            RunPlan::Full => return Err(RunRefusal::Full),
+            RunPlan::Overlapped(job) => return Err(RunRefusal::Overlapped { job, state: self.live.of(job).state }),
+            RunPlan::CancelAndSubmit(job) => self.live.get(&job),
+            RunPlan::Submit | RunPlan::SubmitAfter(_) => None,
+        };
+        let freeing_its_key = cancelled.filter(|job| {
+            let has_period = job.options.unique().is_some_and(|unique| matches!(unique.until, Until::Time { .. }));
+            job.state != JobState::Running && !has_period
+        });
+        let queue = &schedule.job.queue;
+        let options = &schedule.extras.options;
+        for option in options {
+            if let JobOption::Unique(unique) = option
+                && let Some(holder) = self.holder(queue, unique, at.now_ms)
+                && freeing_its_key.as_ref().is_none_or(|job| job.id != holder.id)
+            {
+                return Err(RunRefusal::Duplicate);
+            }
+        }
+        self.refuse_unknown_batches(queue, options, &mut Vec::new()).map_err(RunRefusal::Submit)
+    }
+}

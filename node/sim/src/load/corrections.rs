@@ -1,0 +1,119 @@
+//! A developer who runs a failing schedule by hand and replaces it, and the invariants that this must keep.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{
+    Claim, Failure, Failures, Fire, HistoryKind, JobId, JobState, Jobs, Op, Overlap, Reply, RunRefusal, RunSchedule,
+};
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Applied, Machine, Ticket};
+use rand::{RngExt as _, rngs::StdRng};
+
+use super::operator::each_second;
+use crate::{cluster::Cluster, violation::Violation};
+
+/// The schedule, its queue, its handler and its worker.
+const OWN: &str = "corrected";
+
+/// One workload in this many has such a developer.
+const EVERY: u64 = 28;
+const FIRST_SEED: u64 = 19;
+
+#[derive(Debug, Default)]
+pub(super) struct Corrections {
+    asked: BTreeSet<Ticket>,
+    /// The entries that are known to have changed the definition.
+    replacements: BTreeSet<u64>,
+    /// The entry that submitted each job that was seen.
+    submitted: BTreeMap<JobId, u64>,
+    /// The entry and the job of the last manual run.
+    last_run: Option<(u64, JobId)>,
+}
+
+impl Corrections {
+    pub(super) fn of(seed: u64) -> Option<Corrections> {
+        (seed % EVERY == FIRST_SEED).then(Corrections::default)
+    }
+
+    /// Checks a node, and sends it a request.
+    pub(super) fn ask(&mut self, cluster: &mut Cluster, node: NodeId, rng: &mut StdRng) -> Result<(), Violation> {
+        let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
+        self.check(machine)
+            .map_err(|(invariant, job)| Violation::Feature { invariant, evidence: format!("job {job} on {node}") })?;
+        let op = draw(&machine.service().jobs, rng);
+        self.asked.insert(cluster.request(node, op)?);
+        Ok(())
+    }
+
+    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        if !self.asked.remove(&ticket) {
+            return Ok(());
+        }
+        let index = applied.index.0;
+        match &applied.reply {
+            Reply::Scheduled(Ok(outcome)) if outcome.changed => _ = self.replacements.insert(index),
+            Reply::ScheduleRan(Ok(run)) => self.last_run = Some((index, run.job)),
+            Reply::ScheduleRan(Err(RunRefusal::Overlapped { job, state: JobState::Retryable })) => {
+                let replaced = self.replacements.range(..index).next_back();
+                if self.submitted.get(job).zip(replaced).is_some_and(|(submitted, replaced)| submitted < replaced) {
+                    let invariant = "a job in backoff from a replaced definition blocks no run";
+                    return Err(Violation::Feature { invariant, evidence: format!("{applied:?}") });
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns an invariant that is broken, and the job that shows it.
+    fn check(&mut self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
+        let jobs = &machine.service().jobs;
+        let last_job = jobs.schedule(OWN).and_then(|(_, state)| state.last_job);
+        for job in jobs.live().filter(|job| job.queue == OWN) {
+            self.submitted.insert(job.id, job.submit_index);
+            // An operator's retry brings a cancelled job back.
+            let is_retried =
+                job.history_dropped > 0 || job.history.iter().any(|event| event.what == HistoryKind::Retried);
+            if Some(job.id) != last_job && !is_retried {
+                return Err(("a schedule without overlap has one unfinished job", job.id));
+            }
+        }
+        if let Some((_, job)) = self.last_run.take_if(|(index, _)| *index <= machine.applied())
+            && jobs.schedule_history(OWN).filter(|(_, fire)| *fire == Fire::Submitted(job)).count() != 1
+        {
+            return Err(("a manual run is in the history once", job));
+        }
+        Ok(())
+    }
+}
+
+fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
+    let state = jobs.schedule(OWN).map(|(_, state)| state);
+    if state.is_none() || rng.random_bool(0.25) {
+        let mut set = each_second(OWN);
+        set.replace = true;
+        set.schedule.overlap = Overlap::Skip;
+        set.schedule.job.queue = OWN.into();
+        set.schedule.job.priority = rng.random_range(0..3);
+        return set.into();
+    }
+    if rng.random_bool(0.4) {
+        return Op::RunSchedule(RunSchedule { name: OWN.into() });
+    }
+    let last = state.and_then(|state| jobs.job(state.last_job?));
+    match last.and_then(|job| Some((job.id, job.lease.as_ref()?.token))) {
+        Some((job, token)) => {
+            let failure =
+                Failure { job, token, error: "wrong".into(), retry_after_ms: Some(2_000), non_retryable: false };
+            Op::Fail(Failures { failures: vec![failure] })
+        }
+        None => Op::Claim(Claim {
+            worker: OWN.into(),
+            queues: vec![OWN.into()],
+            handlers: vec![OWN.into()],
+            max_jobs: 1,
+            lease_ms: 1_500,
+            round_robin: false,
+        }),
+    }
+}
