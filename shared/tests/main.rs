@@ -4,3 +4,4 @@
 mod client;
 mod describe;
 mod generated;
+mod search;

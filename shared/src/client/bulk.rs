@@ -6,10 +6,9 @@ use raftdeck_types::JobState;
 use tonic::{Code, Response, Status, Streaming};
 
 use super::{
-    API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
-    attempts::{Deadline, Repeat, is_undecided},
-    describe,
+    API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, describe,
     lists::older_node,
+    requester::{Deadline, Repeat, is_undecided},
     routes::Route,
 };
 use crate::{
@@ -157,7 +156,6 @@ impl Client {
             begin(BulkActionsClient::new(route.channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX))
         };
         let deadline = Deadline::after(timeout);
-        self.skip_silent_nodes(deadline).await?;
         let begun = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await;
         let mut replies = match begun.map_err(ClientError::from) {
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Err(older_node()),

@@ -6,9 +6,8 @@ use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use super::{
-    CLAIM_WAIT_MAX, Client, ClientError,
-    attempts::{ATTEMPT_MAX, Deadline, Repeat, is_undecided},
-    jobs, reply_to,
+    CLAIM_WAIT_MAX, Client, ClientError, jobs, reply_to,
+    requester::{ATTEMPT_MAX, Deadline, Repeat, is_undecided},
     routes::Route,
 };
 use crate::{
@@ -42,6 +41,7 @@ impl Client {
         stop: &watch::Receiver<bool>,
     ) -> Result<ClaimReply, ClientError> {
         let attempt_max = wait(&request) + ATTEMPT_MAX;
+        let deadline = Deadline::after(2 * attempt_max).with_wait(wait(&request));
         let stopped = async || drop(stop.clone().wait_for(|stop| *stop).await);
         let (is_sent, request) = (watch::Sender::new(false), &request);
         let attempt = |route: Route, session| {
@@ -68,7 +68,7 @@ impl Client {
         };
         tokio::select! {
             biased;
-            reply = self.in_session(2 * attempt_max, attempt_max, attempt) => reply,
+            reply = self.in_session(deadline, attempt_max, attempt) => reply,
             () = can_end => Ok(ClaimReply::default()),
         }
     }
@@ -93,11 +93,12 @@ impl Client {
             let request = self.request(AwaitJobsRequest { claim, after_index }, limit);
             async move { jobs(route.channel).await_jobs(request).await.map(Response::into_inner) }
         };
-        let reply = self.requester.attempt(Deadline::after(timeout), timeout, Repeat::Allowed, attempt).await;
+        let deadline = Deadline::after(timeout).with_wait(wait(&claim));
+        let reply = self.requester.attempt(deadline, timeout, Repeat::Allowed, attempt).await;
         reply.map(|reply| reply.available).map_err(|failed| ClientError::from(failed).before_sending())
     }
 }
 
-fn wait(claim: &ClaimRequest) -> Duration {
+pub(super) fn wait(claim: &ClaimRequest) -> Duration {
     Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX)
 }

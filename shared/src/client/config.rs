@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Client, ClientError, attempts::Repeat};
+use super::{Client, ClientError, requester::Repeat};
 use crate::wire::{
     ApplyConfigRequest, ChangeReply, GetConfigReply, GetConfigRequest, MemberAddress, SetAddressesRequest,
     configuration_client::ConfigurationClient,

@@ -8,22 +8,20 @@ use std::{
 use futures_util::{FutureExt as _, future::BoxFuture};
 use hyper_util::rt::TokioIo;
 use tonic::{
-    Code, Status,
+    Code,
     codegen::{Service, http::Uri},
     transport::Endpoint,
 };
 
 use super::{
     ClientError, Credentials, NotConnected,
-    attempts::is_undecided,
     dial::{Connection, Dial, Dialer, Io},
-    never_sent,
     token::{Bearer, Channel},
 };
 use crate::{
     ids::NodeId,
     task,
-    wire::{ProblemCause, StatusRequest, admin_client::AdminClient, jobs_client::JobsClient},
+    wire::{ProblemCause, admin_client::AdminClient, jobs_client::JobsClient},
 };
 
 /// Largest message on the api listener: a bulk with 4 MiB of payload, and what is around it.
@@ -154,13 +152,4 @@ pub fn jobs(channel: Channel) -> JobsClient<Channel> {
 #[must_use]
 pub fn admin(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX)
-}
-
-/// Waits for any answer of a node. Without TLS, a connection to a suspended process succeeds, and a change that was sent over it
-/// could not be repeated at another node.
-pub(super) async fn probe(channel: Channel) -> Result<(), Status> {
-    match admin(channel).status(StatusRequest::default()).await {
-        Err(status) if never_sent(&status) || is_undecided(&status) => Err(status),
-        Ok(_) | Err(_) => Ok(()),
-    }
 }

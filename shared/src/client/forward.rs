@@ -7,9 +7,9 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{
     API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
-    attempts::{Deadline, Repeat, Requester},
     call_stream::Content,
     groups::Router,
+    requester::{Deadline, Repeat, Requester},
     routes::Route,
 };
 use crate::calls;
@@ -25,7 +25,7 @@ impl Client {
     /// Returns a client with connections of its own, for a node of a cluster with so many groups.
     #[must_use]
     pub fn for_node(&self, groups: usize) -> Client {
-        let requester = Requester::new(self.requester.routes.unconnected());
+        let requester = Requester::new(self.requester.routes.for_forwarding());
         requester.routes.set_group_count(groups);
         Client {
             requester,

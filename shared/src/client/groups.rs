@@ -15,9 +15,8 @@ use futures_util::future::{BoxFuture, join_all};
 use tonic::Code;
 
 use super::{
-    Client, ClientError,
-    attempts::{ATTEMPT_MAX, Deadline, Repeat},
-    parts,
+    Client, ClientError, parts,
+    requester::{ATTEMPT_MAX, Deadline, Repeat},
     routes::Route,
 };
 use crate::{

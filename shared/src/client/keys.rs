@@ -1,16 +1,15 @@
-//! The client for coordination keys. Every node serves them, so it asks the next one when a node does not answer.
+//! The client for coordination keys. Every node serves them, so it stays with any node that answers.
 
 use std::{
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
-    time::{Duration, Instant},
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use raftdeck_types::keys::end_of_prefix;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::{
     Code, Request, Response, Status, Streaming,
     metadata::AsciiMetadataValue,
@@ -19,9 +18,10 @@ use tonic::{
 
 use super::{
     Channel, ClientError, Credentials,
-    attempts::{ATTEMPT_MAX, is_undecided},
-    connection::probe,
+    attempt::Attempt,
     describe, never_sent,
+    requester::{ATTEMPT_MAX, Repeat, is_undecided},
+    routes::{Purpose, Route, Routes},
 };
 use crate::{
     etcd::etcdserverpb::{
@@ -93,13 +93,7 @@ impl KeyRange {
 /// ```
 #[derive(Clone)]
 pub struct Keys {
-    nodes: Arc<[Channel]>,
-    /// The node that answered last.
-    at: Arc<AtomicUsize>,
-    /// A connection does not show that its node will answer, and there are others to choose from. See [`probe`].
-    needs_probe: bool,
-    /// A probe has chosen `at`.
-    has_probed: Arc<AtomicBool>,
+    routes: Routes,
     headers: Headers,
     /// `NAME:PASSWORD`.
     user: Option<Arc<str>>,
@@ -158,22 +152,12 @@ impl Keys {
     /// # Errors
     /// There is no address, or one is malformed.
     pub fn new(credentials: &Credentials, addresses: impl IntoIterator<Item = String>) -> Result<Keys, ClientError> {
-        let nodes: Arc<[Channel]> =
-            addresses.into_iter().map(|address| credentials.channel(&address)).collect::<Result<_, _>>()?;
-        if nodes.is_empty() {
-            return Err(ClientError::NotDone("expected the address of at least one node".into()));
+        let routes = Routes::new(addresses.into_iter().collect(), credentials.clone(), Purpose::Keys)?;
+        for address in routes.addresses() {
+            routes.lock().route(&address)?;
         }
         let user = std::env::var("ETCDCTL_USER").ok().map(Arc::from);
-        let needs_probe = matches!(credentials, Credentials::None) && nodes.len() > 1;
-        Ok(Keys {
-            nodes,
-            at: Arc::default(),
-            needs_probe,
-            has_probed: Arc::default(),
-            headers: Headers::default(),
-            user,
-            retry_for: Duration::from_secs(10),
-        })
+        Ok(Keys { routes, headers: Headers::default(), user, retry_for: Duration::from_secs(10) })
     }
 
     /// Logs in as this user of etcd's Auth service, if that is enabled.
@@ -187,7 +171,8 @@ impl Keys {
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Keys {
         let headers = Headers { login: Arc::default(), group: Some(group), ..self.headers };
-        Keys { at: Arc::new(group.position().into()), has_probed: Arc::default(), headers, ..self.clone() }
+        self.routes.lock().spread(group);
+        Keys { routes: self.routes.in_group(group), headers, ..self.clone() }
     }
 
     /// Makes one attempt at each request, which a node without a leader refuses. Otherwise a request is tried for 10 seconds.
@@ -342,7 +327,7 @@ impl Keys {
     }
 
     pub(super) fn use_next_node(&self) {
-        self.at.fetch_add(1, Ordering::Relaxed);
+        self.routes.leave(&self.routes.guessed());
     }
 
     /// Calls with a request that changes nothing, so it goes to the next node after any failure of a node.
@@ -352,7 +337,7 @@ impl Keys {
     {
         let started = Instant::now();
         loop {
-            match self.call(request.clone(), &send).await {
+            match self.attempts(request.clone(), Repeat::Allowed, &send).await {
                 Err(ClientError::Unknown(_)) if started.elapsed() < self.retry_for => sleep(PAUSE).await,
                 reply => return reply.map_err(ClientError::before_sending),
             }
@@ -363,33 +348,52 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        if self.needs_probe && !self.has_probed.load(Ordering::Relaxed) {
-            Box::pin(self.skip_silent_nodes()).await;
-        }
+        self.attempts(request, Repeat::Forbidden, send).await
+    }
+
+    async fn attempts<R: Clone, T, F>(
+        &self,
+        request: R,
+        repeat: Repeat,
+        send: impl Fn(Node, R) -> F,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
         let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
         loop {
-            let at = self.at.load(Ordering::Relaxed) % self.nodes.len();
-            let node = || InterceptedService::new(self.nodes[at].clone(), self.headers.clone());
+            let is_doubtful = self.routes.lock().guess(self.routes.group).is_new_or_slow(Instant::now());
+            let route = if is_doubtful { self.answering_node().await? } else { self.routes.next()? };
+            let mut attempt = Attempt::new(&self.routes, &route, NODE_TIMEOUT);
+            attempt.may_leave = repeat == Repeat::Allowed;
+            let node = || InterceptedService::new(route.channel.clone(), self.headers.clone());
             // A node does not ask a caller with a certificate for a login: it would take it for the user of that name.
             let logs_in_first = self.user().is_some() && !self.headers.login().is_answered;
             let reply = match logs_in_first {
                 true => Err(Status::invalid_argument(NO_USER)),
-                false => in_time(send(node(), request.clone())).await,
+                false => attempt.reply(pin!(send(node(), request.clone()))).await,
             };
             let mut status = match reply {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => {
+                    attempt.record_reply();
+                    return Ok(reply.into_inner());
+                }
                 Err(status) => status,
             };
             let may_retry = started.elapsed() < self.retry_for;
             let needs_login = matches!(status.message(), NO_USER | "etcdserver: invalid auth token");
             if needs_login && (may_retry || !has_logged_in) {
                 has_logged_in = true;
-                match self.log_in(node(), logs_in_first).await {
+                match self.log_in(&mut attempt, node(), logs_in_first).await {
                     Ok(()) => continue,
                     Err(failure) => status = failure,
                 }
             }
-            self.at.store(at + 1, Ordering::Relaxed);
+            if never_sent(&status) || is_undecided(&status) || status.code() == Code::ResourceExhausted {
+                attempt.record_failure(&status);
+            } else {
+                attempt.record_reply();
+            }
             let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
             match never_sent(&status) || has_no_leader || (needs_login && is_undecided(&status)) {
                 true if may_retry => failures += 1,
@@ -397,36 +401,39 @@ impl Keys {
                 false if is_undecided(&status) => return Err(ClientError::Unknown(describe(&status))),
                 false => return Err(ClientError::refused(&status)),
             }
-            if failures % self.nodes.len() == 0 {
+            if failures % self.routes.address_count() == 0 {
                 sleep(PAUSE).await;
             }
         }
     }
 
-    /// Lets the first request go to a node that answers, if there is one.
-    async fn skip_silent_nodes(&self) {
-        let first = self.at.load(Ordering::Relaxed);
-        for at in first..first + self.nodes.len() {
-            if let Ok(Ok(())) = timeout(ATTEMPT_MAX, probe(self.nodes[at % self.nodes.len()].clone())).await {
-                self.at.store(at, Ordering::Relaxed);
-                break;
+    /// Chooses a node that answers. If none of the others does, it is the last one in turn.
+    fn answering_node(&self) -> BoxFuture<'_, Result<Route, ClientError>> {
+        Box::pin(async move {
+            for _ in 1..self.routes.address_count() {
+                let route = self.routes.next()?;
+                let mut attempt = Attempt::new(&self.routes, &route, ATTEMPT_MAX);
+                match attempt.ask_who_leads(route.channel.clone()).await {
+                    Ok(()) => return Ok(route),
+                    Err(status) => attempt.record_failure(&status),
+                }
             }
-        }
-        self.has_probed.store(true, Ordering::Relaxed);
+            self.routes.next()
+        })
     }
 
     fn user(&self) -> Option<(&str, &str)> {
         self.user.as_deref()?.split_once(':')
     }
 
-    async fn log_in(&self, node: Node, is_optional: bool) -> Result<(), Status> {
+    async fn log_in(&self, attempt: &mut Attempt, node: Node, is_optional: bool) -> Result<(), Status> {
         let (name, password) = self.user().ok_or_else(|| {
             Status::unauthenticated("the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD")
         })?;
         *self.headers.login() = Login::default();
         let request = pb::AuthPasswordRequest { name: name.into(), password: password.into() };
-        let token = match in_time(AuthClient::new(node).authenticate(request)).await {
-            Ok(reply) => reply.token.parse().ok(),
+        let token = match attempt.reply(pin!(AuthClient::new(node).authenticate(request))).await {
+            Ok(reply) => reply.into_inner().token.parse().ok(),
             Err(status) if is_optional && status.code() == Code::FailedPrecondition => None,
             Err(status) if status.code() == Code::InvalidArgument => {
                 return Err(Status::unauthenticated(status.message()));
@@ -436,9 +443,4 @@ impl Keys {
         *self.headers.login() = Login { is_answered: true, token };
         Ok(())
     }
-}
-
-async fn in_time<T>(reply: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    let late = |_| Status::deadline_exceeded(format!("no reply within {} s", NODE_TIMEOUT.as_secs()));
-    timeout(NODE_TIMEOUT, reply).await.map_err(late)?.map(Response::into_inner)
 }

@@ -5,7 +5,7 @@ use std::{ops::ControlFlow, time::Duration};
 use prost::Message as _;
 use tonic::Code;
 
-use super::{Client, ClientError, attempts::Deadline};
+use super::{Client, ClientError, requester::Deadline};
 use crate::{
     query::{Query, QueryError},
     states,

@@ -1,9 +1,8 @@
 //! The client of a cluster: it finds the leader and follows it.
 //!
-//! A caller says what it wants and how long that may take. The client asks the node that it last knew as leader, goes
-//! to the leader that another node names, and tries all nodes in turn when one does not answer (`attempts`). It may
-//! send a request more than once, so every operation on jobs is a call of a session, which the cluster executes once
-//! (`sessions`).
+//! A caller says what it wants and how long that may take. The client chooses a node (`guess`, `search`), and makes
+//! attempts until one decides the request (`requester`). It may send a request more than once, so every operation on jobs is a
+//! call of a session, which the cluster executes once (`sessions`).
 //!
 //! [`Client`] is for jobs and members, [`Keys`] and [`Lock`] are for coordination.
 //!
@@ -21,9 +20,9 @@ use futures_util::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use self::{
-    attempts::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
     groups::{NO_GROUP, Router},
-    routes::{Route, Routes},
+    requester::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
+    routes::{Purpose, Route, Routes},
     sessions::Sessions,
 };
 use crate::{
@@ -33,7 +32,7 @@ use crate::{
     wire::{self, jobs_client::JobsClient},
 };
 
-mod attempts;
+mod attempt;
 mod bulk;
 mod call_stream;
 mod claims;
@@ -44,6 +43,7 @@ mod dial;
 pub(crate) mod error;
 mod forward;
 mod groups;
+mod guess;
 mod keys;
 mod lists;
 mod lock;
@@ -56,16 +56,13 @@ mod pipelines;
 #[doc(hidden)]
 pub mod pipes;
 mod reads;
+mod requester;
 mod routes;
+mod search;
 mod sessions;
 mod shares;
 mod token;
 
-#[doc(hidden)]
-pub use self::{
-    attempts::{AttemptListener, error_of_attempt},
-    sessions::SessionPool,
-};
 pub use self::{
     bulk::{BulkAction, BulkError},
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
@@ -81,6 +78,11 @@ pub use self::{
     not_connected::NotConnected,
     pipelines::Revived,
     token::Channel,
+};
+#[doc(hidden)]
+pub use self::{
+    requester::{AttemptListener, error_of_attempt},
+    sessions::SessionPool,
 };
 
 /// Longest time that a claim waits for a job.
@@ -139,7 +141,7 @@ impl Client {
         credentials: Credentials,
         addresses: impl IntoIterator<Item = String>,
     ) -> Result<Client, ClientError> {
-        let routes = Routes::new(addresses.into_iter().collect(), credentials)?;
+        let routes = Routes::new(addresses.into_iter().collect(), credentials, Purpose::Jobs)?;
         Ok(Client {
             requester: Requester::new(routes),
             sessions: Arc::default(),
@@ -318,8 +320,10 @@ impl Client {
         timeout: Duration,
         attempt_max: Duration,
     ) -> BoxFuture<'_, Result<wire::answer::Outcome, ClientError>> {
+        let wait = if let wire::call::Request::Claim(claim) = &request { claims::wait(claim) } else { Duration::ZERO };
+        let deadline = Deadline::after(timeout).with_wait(wait);
         Box::pin(
-            self.in_session(timeout, attempt_max, move |route, session| self.send(route, request.clone(), session)),
+            self.in_session(deadline, attempt_max, move |route, session| self.send(route, request.clone(), session)),
         )
     }
 
@@ -339,15 +343,14 @@ impl Client {
     /// used, but only if no earlier attempt can have been done.
     async fn in_session<Rep, Fut: Future<Output = Result<Rep, Status>>>(
         &self,
-        timeout: Duration,
+        deadline: Deadline,
         attempt_max: Duration,
         send: impl Fn(Route, wire::SessionCall) -> Fut,
     ) -> Result<Rep, ClientError> {
-        let deadline = Deadline::after(timeout);
         loop {
             let session = match self.sessions.take() {
                 Some(session) => session,
-                None => self.sessions.opened(self.open_session(deadline).await?),
+                None => self.sessions.opened(self.open_session(deadline.with_wait(Duration::ZERO)).await?),
             };
             let call = session.call();
             let attempt = |route, _| send(route, call);

@@ -8,8 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Client, ClientError, admin,
-    attempts::{self, Deadline, Repeat},
-    connection::probe,
+    requester::{Deadline, Repeat},
     routes::Route,
     token::Channel,
 };
@@ -135,21 +134,6 @@ impl Client {
                 reply.await.map(Response::into_inner)
             }
         };
-        let deadline = Deadline::after(timeout);
-        if repeat == Repeat::Forbidden {
-            self.skip_silent_nodes(deadline).await?;
-        }
-        Ok(self.requester.attempt(deadline, ATTEMPT_MAX, repeat, attempt).await?)
-    }
-
-    /// Lets the next attempt go to a node that answers. With TLS, the handshake sees to that.
-    pub(super) async fn skip_silent_nodes(&self, deadline: Deadline) -> Result<(), ClientError> {
-        let routes = &self.requester.routes;
-        if routes.has_tls() || routes.addresses().len() == 1 {
-            return Ok(());
-        }
-        let found =
-            self.requester.attempt(deadline, attempts::ATTEMPT_MAX, Repeat::Allowed, |route, _| probe(route.channel));
-        Box::pin(found).await.map_err(|failed| ClientError::from(failed).before_sending())
+        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_MAX, repeat, attempt).await?)
     }
 }

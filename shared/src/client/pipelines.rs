@@ -11,7 +11,7 @@ use futures_util::{StreamExt as _, future::OptionFuture, stream};
 use raftdeck_types::ordered::Collect as _;
 use tonic::Code;
 
-use super::{Channel, Client, ClientError, attempts::Deadline};
+use super::{Channel, Client, ClientError, requester::Deadline};
 use crate::{
     groups::GroupSet,
     ids::JobId,

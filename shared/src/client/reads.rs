@@ -9,9 +9,8 @@ use raftdeck_types::{JobState, duration::millis};
 use tonic::Response;
 
 use super::{
-    Client, ClientError,
-    attempts::{ATTEMPT_MAX, Deadline, Repeat},
-    jobs,
+    Client, ClientError, jobs,
+    requester::{ATTEMPT_MAX, Deadline, Repeat},
     routes::Route,
 };
 use crate::{
@@ -54,7 +53,9 @@ impl Client {
                 async move { jobs(route.channel).get(request).await.map(Response::into_inner) }
             };
             let pause = Deadline::after(WAIT_PAUSE);
-            let deadline = Deadline::after(end.left().max(ATTEMPT_MAX)).with_grace(ATTEMPT_MAX);
+            let deadline = Deadline::after(end.left().max(ATTEMPT_MAX))
+                .with_grace(ATTEMPT_MAX)
+                .with_wait(end.left().min(WAIT_AT_ONCE));
             let reply = client.requester.attempt(deadline, WAIT_AT_ONCE + ATTEMPT_MAX, Repeat::Allowed, attempt).await;
             let job = match reply.map_err(|failed| ClientError::from(failed).before_sending()) {
                 // An interactive client gives up at once while all nodes are down.

@@ -1,24 +1,26 @@
-//! The nodes that a client knows, and which of them it takes for the leader.
+//! The nodes that a client knows, its connections to them, and its guess for each group.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
     call_stream::{CallStream, Whose},
     credentials::Credentials,
     error::{ClientError, LEADER_HEADER, MEMBERS_HEADER},
+    guess::Guess,
     token::Channel,
 };
 
 use crate::{
-    groups::{GROUPS_HEADER, GROUPS_MAX},
+    groups::{GROUP_HEADER, GROUPS_HEADER, GROUPS_MAX},
     ids::GroupId,
 };
 
@@ -34,35 +36,48 @@ pub(super) struct Route {
     pub(super) forwarded: CallStream,
 }
 
-#[derive(Debug)]
+/// Whom the routes serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Jobs,
+    /// Every node serves keys, so this client stays with the addresses that it was given.
+    Keys,
+    /// A node that passes requests on. It knows from Raft who leads, so it does not search.
+    Forwarding,
+}
+
+#[derive(Clone, Debug)]
 pub(super) struct Routes {
     pub(super) group: GroupId,
+    purpose: Purpose,
     /// The routes of all groups share their connections.
     known: Arc<Mutex<Known>>,
     /// The number of groups; 0 until a node has shown it.
     count: Arc<AtomicUsize>,
 }
 
-#[derive(Debug)]
-struct Known {
+#[derive(Debug, Default)]
+pub(super) struct Known {
     credentials: Credentials,
-    addresses: Vec<String>,
+    pub(super) addresses: Vec<String>,
+    /// The addresses that the members advertise.
+    members: Vec<String>,
     open: BTreeMap<String, Route>,
     guesses: BTreeMap<GroupId, Guess>,
-}
-
-/// The node to ask for one group.
-#[derive(Debug, Default)]
-struct Guess {
-    leader: Option<String>,
-    /// Counts the changes to another node while no leader is known.
-    turn: usize,
+    /// The first guess for another group.
+    last_confirmed: Option<Arc<str>>,
+    pub(super) being_asked: BTreeSet<(GroupId, Arc<str>)>,
+    pub(super) answered_question_at: BTreeMap<Arc<str>, Instant>,
 }
 
 impl Routes {
-    pub(super) fn new(addresses: Vec<String>, credentials: Credentials) -> Result<Routes, ClientError> {
+    pub(super) fn new(
+        addresses: Vec<String>,
+        credentials: Credentials,
+        purpose: Purpose,
+    ) -> Result<Routes, ClientError> {
         if addresses.is_empty() {
-            return Err(ClientError::NotDone("no address was given".into()));
+            return Err(ClientError::NotDone("expected the address of at least one node".into()));
         }
         let credentials = match (&credentials, addresses[0].rsplit_once(':')) {
             (Credentials::Tls { forwarded_by: None, .. }, Some((host, _))) => {
@@ -70,18 +85,19 @@ impl Routes {
             }
             _ => credentials,
         };
-        let known = Known { credentials, addresses, open: BTreeMap::new(), guesses: BTreeMap::new() };
-        Ok(Routes { group: GroupId::FIRST, known: Arc::new(Mutex::new(known)), count: Arc::default() })
+        let known = Known { credentials, addresses, ..Known::default() };
+        Ok(Routes { group: GroupId::FIRST, purpose, known: Arc::new(Mutex::new(known)), count: Arc::default() })
     }
 
     pub(super) fn in_group(&self, group: GroupId) -> Routes {
-        Routes { group, known: Arc::clone(&self.known), count: Arc::clone(&self.count) }
+        Routes { group, ..self.clone() }
     }
 
     /// Routes to the same nodes, over new connections.
-    pub(super) fn unconnected(&self) -> Routes {
+    pub(super) fn for_forwarding(&self) -> Routes {
         let known = self.lock();
-        Routes::new(known.addresses.clone(), known.credentials.clone()).expect("addresses are never removed")
+        Routes::new(known.addresses.clone(), known.credentials.clone(), Purpose::Forwarding)
+            .expect("addresses are never removed")
     }
 
     pub(super) fn group_count(&self) -> Option<usize> {
@@ -94,25 +110,31 @@ impl Routes {
 
     /// Records the number of groups, if a refusal names it.
     pub(super) fn learn_group_count(&self, status: &Status) {
-        if let Some(count) = status.metadata().get(GROUPS_HEADER).and_then(|v| v.to_str().ok()?.parse().ok()) {
+        if let Some(count) = header(status, GROUPS_HEADER).and_then(|count| count.parse().ok()) {
             self.set_group_count(count);
         }
     }
 
-    /// The route for the next attempt: to the leader as last known, else to the next node in turn.
+    /// The routes of the group that a redirect names, if it is another one.
+    pub(super) fn of_redirect(&self, status: &Status) -> Option<Routes> {
+        header(status, GROUPS_HEADER)?;
+        let group = GroupId(header(status, GROUP_HEADER)?.parse().ok()?);
+        (group != self.group).then(|| self.in_group(group))
+    }
+
+    pub(super) fn searches(&self) -> bool {
+        self.purpose != Purpose::Forwarding
+    }
+
+    pub(super) fn guessed(&self) -> Arc<str> {
+        Arc::clone(&self.lock().guess(self.group).address)
+    }
+
+    /// The route for the next attempt.
     pub(super) fn next(&self) -> Result<Route, ClientError> {
         let mut known = self.lock();
-        let known = &mut *known;
-        let guess = known.guesses.entry(self.group).or_default();
-        let address = guess.leader.as_ref().unwrap_or(&known.addresses[guess.turn % known.addresses.len()]);
-        if let Some(route) = known.open.get(address) {
-            return Ok(route.clone());
-        }
-        let channel = known.credentials.channel(address)?;
-        let [calls, forwarded] = [Whose::Own, Whose::Forwarded].map(|whose| CallStream::new(channel.clone(), whose));
-        let route = Route { address: address.as_str().into(), channel, calls, forwarded };
-        known.open.insert(address.clone(), route.clone());
-        Ok(route)
+        let address = Arc::clone(&known.guess(self.group).address);
+        known.route(&address)
     }
 
     /// A connection of its own.
@@ -120,75 +142,90 @@ impl Routes {
         self.lock().credentials.channel(address)
     }
 
-    pub(super) fn has_tls(&self) -> bool {
-        !matches!(self.lock().credentials, Credentials::None)
-    }
-
     pub(super) fn addresses(&self) -> Vec<String> {
         self.lock().addresses.clone()
     }
 
-    /// Records that a node decided a request: it is the leader.
+    pub(super) fn address_count(&self) -> usize {
+        self.lock().addresses.len()
+    }
+
     pub(super) fn record_leader(&self, address: &str) {
-        let mut known = self.lock();
-        let guess = known.guesses.entry(self.group).or_default();
-        if guess.leader.as_deref() != Some(address) {
-            guess.leader = Some(address.to_owned());
-        }
+        self.lock().confirm(self.group, address, Instant::now());
     }
 
-    /// Records that a node is not the leader. Returns true if it named another one, which can be asked at once.
-    pub(super) fn follow(&self, asked: &str, status: &Status) -> bool {
-        let named = status.metadata().get(LEADER_HEADER).and_then(|v| v.to_str().ok()).map(str::to_owned);
-        let members = status.metadata().get(MEMBERS_HEADER).and_then(|v| v.to_str().ok()).unwrap_or_default();
-        let mut known = self.lock();
-        known.learn(members.split(',').chain(named.as_deref()));
-        let guess = known.guesses.entry(self.group).or_default();
-        match named {
-            Some(leader) if leader != asked => {
-                guess.leader = Some(leader);
-                true
-            }
-            Some(_) | None => {
-                guess.leader = None;
-                guess.turn += 1;
-                false
-            }
-        }
+    /// Moves the guess from this address to the next in turn.
+    pub(super) fn leave(&self, address: &str) {
+        let addresses = self.addresses();
+        self.lock().guess(self.group).record_failure(address, &addresses);
     }
 
-    /// Records that a node did not answer: the next attempt goes to another one.
-    pub(super) fn record_failure(&self, asked: &str) {
-        let mut known = self.lock();
-        let guess = known.guesses.entry(self.group).or_default();
-        if guess.leader.as_deref() == Some(asked) {
-            guess.leader = None;
-        }
-        guess.turn += 1;
-    }
-
-    /// Lets the next attempt at an address make a new connection, which a load balancer may lead to another node.
+    /// Lets the next attempt make a new connection. That may lead to another node, unless the address is a member's own.
     pub(super) fn reconnect(&self, address: &str) {
-        self.lock().open.remove(address);
+        let mut known = self.lock();
+        if !known.members.iter().any(|member| member == address) {
+            known.open.remove(address);
+        }
+    }
+
+    /// Records the members and the leader that a refusal names.
+    pub(super) fn learn_members(&self, status: &Status) {
+        let members = header(status, MEMBERS_HEADER);
+        if let Some(members) = members {
+            self.lock().members = members.split(',').map(str::to_owned).collect();
+        }
+        self.learn(members.unwrap_or_default().split(',').chain(header(status, LEADER_HEADER)));
     }
 
     /// Adds the addresses of members, so that the cluster is found when all nodes that were known at first have left.
+    /// Addresses are never removed: a node that is no member today may be one tomorrow.
     pub(super) fn learn<'a>(&self, members: impl Iterator<Item = &'a str>) {
-        self.lock().learn(members);
+        if self.purpose == Purpose::Keys {
+            return;
+        }
+        let addresses = &mut self.lock().addresses;
+        for address in members.filter(|address| !address.is_empty()) {
+            if addresses.len() < ADDRESSES_MAX && !addresses.iter().any(|known| known == address) {
+                addresses.push(address.to_owned());
+            }
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Known> {
         self.known.lock().expect("no holder panics")
     }
 }
 
 impl Known {
-    /// Addresses are never removed: a node that is no member today may be one tomorrow.
-    fn learn<'a>(&mut self, addresses: impl Iterator<Item = &'a str>) {
-        for address in addresses.filter(|a| !a.is_empty()) {
-            if self.addresses.len() < ADDRESSES_MAX && !self.addresses.iter().any(|known| known == address) {
-                self.addresses.push(address.to_owned());
-            }
-        }
+    pub(super) fn guess(&mut self, group: GroupId) -> &mut Guess {
+        let first = || self.last_confirmed.clone().unwrap_or_else(|| self.addresses[0].as_str().into());
+        self.guesses.entry(group).or_insert_with(|| Guess::new(first()))
     }
+
+    /// Chooses the first guess for a group, so that the groups begin at different nodes.
+    pub(super) fn spread(&mut self, group: GroupId) {
+        let address = &self.addresses[group.position() % self.addresses.len()];
+        self.guesses.entry(group).or_insert_with(|| Guess::new(address.as_str().into()));
+    }
+
+    pub(super) fn confirm(&mut self, group: GroupId, address: &str, now: Instant) {
+        let guess = self.guess(group);
+        guess.confirm(address, now);
+        self.last_confirmed = Some(Arc::clone(&guess.address));
+    }
+
+    pub(super) fn route(&mut self, address: &str) -> Result<Route, ClientError> {
+        if let Some(route) = self.open.get(address) {
+            return Ok(route.clone());
+        }
+        let channel = self.credentials.channel(address)?;
+        let [calls, forwarded] = [Whose::Own, Whose::Forwarded].map(|whose| CallStream::new(channel.clone(), whose));
+        let route = Route { address: address.into(), channel, calls, forwarded };
+        self.open.insert(address.to_owned(), route.clone());
+        Ok(route)
+    }
+}
+
+pub(super) fn header<'a>(status: &'a Status, name: &str) -> Option<&'a str> {
+    status.metadata().get(name)?.to_str().ok()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 
-use super::{Client, ClientError, attempts::Repeat};
+use super::{Client, ClientError, requester::Repeat};
 use crate::{
     groups::GroupSet,
     wire::{FreeShareReply, FreeShareRequest, ListSharesRequest, Share, ShareUsage, shares_client::SharesClient},

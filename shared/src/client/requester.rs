@@ -2,16 +2,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
     NotConnected,
-    error::{ClientError, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent},
+    attempt::Attempt,
+    error::{ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent},
     routes::{Route, Routes},
 };
 use crate::wire::ProblemCause;
@@ -28,6 +31,8 @@ const PAUSE_FULL: Duration = Duration::from_millis(200);
 /// An interactive client reports a wait that lasts longer.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 
+const UNKNOWN_CALL: &str = "expected the api port of a current node, not its etcd or peer port";
+
 /// The end of the time that a request may take.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
@@ -35,15 +40,21 @@ pub(super) struct Deadline {
     pub(super) timeout: Duration,
     /// How much longer an attempt that has begun may take.
     grace: Duration,
+    /// How long the request asks a node to wait, which is not slow until then.
+    wait: Duration,
 }
 
 impl Deadline {
     pub(super) fn after(timeout: Duration) -> Deadline {
-        Deadline { start: Instant::now(), timeout, grace: Duration::ZERO }
+        Deadline { start: Instant::now(), timeout, grace: Duration::ZERO, wait: Duration::ZERO }
     }
 
     pub(super) fn with_grace(self, grace: Duration) -> Deadline {
         Deadline { grace, ..self }
+    }
+
+    pub(super) fn with_wait(self, wait: Duration) -> Deadline {
+        Deadline { wait, ..self }
     }
 
     pub(super) fn left(self) -> Duration {
@@ -102,12 +113,6 @@ fn status_of_proxy(status: &Status) -> Option<u16> {
 /// Whether a proxy has not passed the request on, and would refuse it again.
 fn is_refusal_of_proxy(status: &Status) -> bool {
     matches!(status_of_proxy(status), Some(401 | 403 | 404 | 413))
-}
-
-/// Whether a redirect came through an address that is no member's own, such as that of a load balancer.
-fn is_indirect(address: &str, redirect: &Status) -> bool {
-    let members = redirect.metadata().get(MEMBERS_HEADER).and_then(|members| members.to_str().ok());
-    !members.unwrap_or_default().split([',', ' ']).any(|member| member == address)
 }
 
 impl Verdict {
@@ -189,16 +194,17 @@ impl Requester {
         let mut attempts = Attempts::new(self, deadline, repeat);
         // This loop is compiled for each kind of request, so all that can be is in the methods of `Attempts`.
         loop {
-            let (route, attempt) = attempts.begin(attempt_max)?;
-            let status = match tokio::time::timeout(attempt.limit, make(route, attempt.limit)).await {
-                Ok(Ok(reply)) => {
-                    self.routes.record_leader(&attempt.address);
+            let route = if attempts.asks_first() { attempts.answering_node().await? } else { attempts.next_node()? };
+            let mut attempt = attempts.begin(&route, attempt_max);
+            let limit = attempt.limit;
+            let status = match attempt.reply(pin!(make(route, limit))).await {
+                Ok(reply) => {
+                    attempt.record_reply();
                     return Ok(reply);
                 }
-                Ok(Err(status)) => status,
-                Err(_) => attempt.timed_out(),
+                Err(status) => status,
             };
-            let pause = attempts.end(&attempt, &status)?;
+            let pause = attempts.end(attempt, &status, Sent::Request)?;
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
@@ -206,25 +212,19 @@ impl Requester {
     }
 }
 
-/// One attempt at one node.
-struct Attempt {
-    address: Arc<str>,
-    started: Instant,
-    /// The timeout of this node.
-    node_timeout: Duration,
-    /// That timeout, or the time until the deadline if it is shorter.
-    limit: Duration,
-}
-
-impl Attempt {
-    fn timed_out(&self) -> Status {
-        Status::deadline_exceeded(format!("no reply within {} ms", self.limit.as_millis()))
-    }
+/// What an attempt has sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sent {
+    Request,
+    /// Only the question who leads.
+    Question,
 }
 
 /// What is known about a request from its attempts.
 struct Attempts<'a> {
     requester: &'a Requester,
+    /// Those of the request's group, once a node has named it.
+    routes: Routes,
     deadline: Deadline,
     repeat: Repeat,
     maybe_done: bool,
@@ -234,8 +234,10 @@ struct Attempts<'a> {
     refused_by: BTreeSet<Arc<str>>,
     /// The time limit for each node that has missed one.
     timeouts: BTreeMap<Arc<str>, Duration>,
-    /// The node that has named a leader in the last attempt, and whether its address may lead to another node next time.
-    named_by: Option<(Arc<str>, bool)>,
+    /// The last attempt has named a leader.
+    was_redirected: bool,
+    /// It ends with its first use: a large request on a slow link must not alternate between two addresses of the leader.
+    may_leave: bool,
     /// Why no connection to a node can be made, unless it only does not run.
     obstacle: Option<String>,
     /// The last attempt: its node, and why it failed.
@@ -247,13 +249,15 @@ impl Attempts<'_> {
     fn new(requester: &Requester, deadline: Deadline, repeat: Repeat) -> Attempts<'_> {
         Attempts {
             requester,
+            routes: requester.routes.clone(),
             deadline,
             repeat,
             maybe_done: false,
             full: None,
             refused_by: BTreeSet::new(),
             timeouts: BTreeMap::new(),
-            named_by: None,
+            was_redirected: false,
+            may_leave: repeat == Repeat::Allowed,
             obstacle: None,
             last: String::new(),
             is_reported: false,
@@ -261,30 +265,47 @@ impl Attempts<'_> {
     }
 
     /// Chooses the node for the next attempt, unless the time is up.
-    fn begin(&mut self, attempt_max: Duration) -> Result<(Route, Attempt), Failed> {
-        let left = self.deadline.left();
-        if left.is_zero() {
+    fn next_node(&self) -> Result<Route, Failed> {
+        if self.deadline.left().is_zero() {
             return Err(Failed::Final(self.out_of_time()));
         }
-        let route = self.requester.routes.next().map_err(Failed::Final)?;
-        let address = Arc::clone(&route.address);
-        let node_timeout = self.timeouts.get(&address).copied().unwrap_or(attempt_max);
-        let limit = left.saturating_add(self.deadline.grace).min(node_timeout);
-        let started = Instant::now();
+        self.routes.next().map_err(Failed::Final)
+    }
+
+    fn asks_first(&self) -> bool {
+        self.repeat == Repeat::Forbidden && self.routes.searches() && self.routes.address_count() > 1
+    }
+
+    /// As [`Attempts::next_node`], and only one that has just answered.
+    fn answering_node(&mut self) -> BoxFuture<'_, Result<Route, Failed>> {
+        Box::pin(async move {
+            loop {
+                let route = self.next_node()?;
+                let mut attempt = self.begin(&route, ATTEMPT_MAX);
+                let Err(status) = attempt.ask_who_leads(route.channel.clone()).await else { return Ok(route) };
+                tokio::time::sleep(self.end(attempt, &status, Sent::Question)?).await;
+            }
+        })
+    }
+
+    fn begin(&self, route: &Route, attempt_max: Duration) -> Attempt {
+        let node_timeout = self.timeouts.get(&route.address).copied().unwrap_or_default().max(attempt_max);
+        let limit = self.deadline.left().saturating_add(self.deadline.grace).min(node_timeout);
         if let Some(listener) = &self.requester.listener {
-            listener.sent(&address);
+            listener.sent(&route.address);
         }
-        Ok((route, Attempt { address, started, node_timeout, limit }))
+        Attempt { wait: self.deadline.wait, may_leave: self.may_leave, ..Attempt::new(&self.routes, route, limit) }
     }
 
     /// Ends an attempt that has failed. Returns the pause of [`Attempts::failed`], fitted to the deadline.
-    fn end(&mut self, attempt: &Attempt, status: &Status) -> Result<Duration, Failed> {
+    fn end(&mut self, mut attempt: Attempt, status: &Status, sent: Sent) -> Result<Duration, Failed> {
         let took = attempt.started.elapsed();
-        if took >= attempt.node_timeout {
-            self.timeouts.insert(Arc::clone(&attempt.address), attempt.node_timeout.saturating_mul(2));
+        if took >= attempt.limit {
+            self.timeouts.insert(Arc::clone(&attempt.address), attempt.limit.saturating_mul(2));
         }
+        self.may_leave &= !attempt.has_left;
         let earlier = self.last.clone();
-        let pause = self.failed(&attempt.address, status)?;
+        let pause = self.failed(&mut attempt, status, sent)?;
         if let Some(listener) = &self.requester.listener {
             listener.failed(&attempt.address, &error_of_attempt(status));
         }
@@ -306,50 +327,52 @@ impl Attempts<'_> {
     }
 
     /// Records a failed attempt. Returns the pause before the next one, or the error if there is none.
-    fn failed(&mut self, address: &Arc<str>, status: &Status) -> Result<Duration, Failed> {
+    fn failed(&mut self, attempt: &mut Attempt, status: &Status, sent: Sent) -> Result<Duration, Failed> {
+        let address = Arc::clone(&attempt.address);
         self.last = format!("{address}: {}", describe(status));
         if !never_sent(status) {
             self.refused_by.clear();
         }
         if let Some(reason) = status.metadata().get(SESSION_HEADER) {
+            attempt.record_reply();
             return Err(self.refused_by_session(reason == SESSION_EXPIRED, status));
         }
-        let routes = &self.requester.routes;
-        routes.learn_group_count(status);
-        let named_by = self.named_by.take();
-        match Verdict::of(status, self.repeat) {
-            Verdict::NotLeader if routes.follow(address, status) => {
-                self.named_by = Some((Arc::clone(address), is_indirect(address, status)));
-                Ok(Duration::ZERO)
-            }
-            Verdict::NotLeader => Ok(PAUSE),
+        self.routes.learn_group_count(status);
+        let was_redirected = std::mem::take(&mut self.was_redirected);
+        let verdict = Verdict::of(status, self.repeat);
+        match verdict {
+            Verdict::NotLeader => self.follow_redirect(attempt, status),
+            Verdict::Full | Verdict::Refused => attempt.record_reply(),
+            Verdict::NotSent | Verdict::Unknown => attempt.record_failure(status),
+        }
+        let pause = if self.was_redirected || attempt.has_left { Duration::ZERO } else { PAUSE };
+        match verdict {
+            Verdict::NotLeader => Ok(pause),
             Verdict::Full => {
                 self.full = Some(status.message().to_owned());
                 Ok(PAUSE_FULL)
             }
             Verdict::NotSent => {
-                routes.record_failure(address);
                 let cause = NotConnected::in_status(status).map(|failure| failure.cause);
                 if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
-                    && (named_by.is_some() || self.obstacle.is_none())
+                    && (was_redirected || self.obstacle.is_none())
                 {
                     self.obstacle = Some(format!("{}; {}", self.last, cause.remedy()));
                 }
-                if let Some((balancer, true)) = named_by {
-                    routes.reconnect(&balancer);
-                }
-                self.refused_by.insert(Arc::clone(address));
+                self.refused_by.insert(address);
                 self.fail_if_all_refuse()?;
                 Ok(PAUSE)
             }
             Verdict::Unknown => {
-                routes.record_failure(address);
                 if status_of_proxy(status).is_some() {
-                    routes.reconnect(address);
+                    self.routes.reconnect(&address);
+                }
+                if sent == Sent::Question {
+                    return Ok(pause);
                 }
                 self.maybe_done = true;
                 match self.repeat {
-                    Repeat::Allowed => Ok(PAUSE),
+                    Repeat::Allowed => Ok(pause),
                     Repeat::Forbidden => Err(Failed::Final(ClientError::Unknown(self.last.clone()))),
                 }
             }
@@ -364,8 +387,22 @@ impl Attempts<'_> {
                     self.last
                 ))))
             }
+            Verdict::Refused if status.code() == Code::Unimplemented && status.message().is_empty() => {
+                let message = format!("{address} does not have this call: {UNKNOWN_CALL}");
+                Err(Failed::Final(ClientError::Refused { code: Code::Unimplemented, message }))
+            }
             Verdict::Refused => Err(Failed::Final(ClientError::refused(status))),
         }
+    }
+
+    fn follow_redirect(&mut self, attempt: &mut Attempt, status: &Status) {
+        // A client that does not route yet learns the group of its request.
+        if let Some(routes) = self.routes.of_redirect(status) {
+            attempt.record_reply();
+            attempt.routes = routes.clone();
+            self.routes = routes;
+        }
+        self.was_redirected = attempt.record_redirect(status);
     }
 
     fn refused_by_session(&self, is_expired: bool, status: &Status) -> Failed {

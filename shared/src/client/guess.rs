@@ -1,0 +1,110 @@
+//! The node that a client takes for the leader of one group. The Python package has the same rules, in `search.py`.
+//!
+//! An attempt goes to the guess. If it fails, the guess moves to the leader that the node has named, or else to the next address in
+//! turn. If the guess is slow or takes no connection, a search runs beside the call (`search`), and the leader that it finds becomes
+//! the guess.
+//!
+//! All this belongs to the client, so a call that is cancelled loses none of it.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+/// The time after which a guess is slow. It grows for a distant or busy leader.
+const SLOW_AFTER_MIN: Duration = Duration::from_millis(200);
+const SLOW_AFTER_MAX: Duration = Duration::from_secs(1);
+
+const SEARCH_OUTLASTS_CALL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Guess {
+    pub(super) address: Arc<str>,
+    confirmed_at: Option<Instant>,
+    turn: usize,
+    /// The earliest time since the last reply at which another was due, also to a call that was cancelled.
+    reply_due_at: Option<Instant>,
+    slow_after: Duration,
+    search: Option<Search>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    asks_all_at: Instant,
+    ends_at: Instant,
+}
+
+/// The addresses that a search asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ask {
+    /// The guess has a head start, so that a leader that is only busy ends the search before it spreads.
+    Guess,
+    All,
+}
+
+impl Guess {
+    pub(super) fn new(address: Arc<str>) -> Guess {
+        Guess { address, confirmed_at: None, turn: 0, reply_due_at: None, slow_after: SLOW_AFTER_MIN, search: None }
+    }
+
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.confirmed_at.is_some()
+    }
+
+    pub(super) fn is_new_or_slow(&self, now: Instant) -> bool {
+        !self.is_confirmed() || self.reply_due_at.is_some_and(|due_at| due_at + self.slow_after <= now)
+    }
+
+    pub(super) fn is_searching(&self, now: Instant) -> bool {
+        self.search.is_some_and(|search| now < search.ends_at)
+    }
+
+    pub(super) fn confirm(&mut self, address: &str, now: Instant) {
+        if *self.address != *address {
+            self.address = address.into();
+        }
+        self.confirmed_at = Some(now);
+        self.reply_due_at = None;
+        self.search = None;
+    }
+
+    pub(super) fn record_latency(&mut self, latency: Duration) {
+        self.slow_after = (2 * latency.min(self.slow_after)).clamp(SLOW_AFTER_MIN, SLOW_AFTER_MAX);
+    }
+
+    pub(super) fn record_redirect(&mut self, address: &str, leader: &str, sent_at: Instant) {
+        if self.confirmed_at.is_none_or(|confirmed_at| *self.address == *address && confirmed_at <= sent_at) {
+            self.address = leader.into();
+            self.confirmed_at = None;
+        }
+    }
+
+    pub(super) fn record_failure(&mut self, address: &str, addresses: &[String]) {
+        if *self.address != *address {
+            return; // Another call has left this node already.
+        }
+        self.turn += 1;
+        if addresses[self.turn % addresses.len()] == address {
+            self.turn += 1;
+        }
+        self.address = addresses[self.turn % addresses.len()].as_str().into();
+        self.confirmed_at = None;
+    }
+
+    /// Returns the time from which the guess counts as slow.
+    pub(super) fn await_reply(&mut self, due_at: Instant) -> Instant {
+        let earliest = self.reply_due_at.map_or(due_at, |earlier| earlier.min(due_at));
+        self.reply_due_at = Some(earliest);
+        earliest + self.slow_after
+    }
+
+    /// Begins or prolongs the search, and returns whom it asks now.
+    pub(super) fn search(&mut self, at_first: Ask, now: Instant) -> Ask {
+        let asks_all_at = match (at_first, self.search) {
+            (Ask::All, _) => now,
+            (Ask::Guess, Some(search)) if now < search.ends_at => search.asks_all_at,
+            (Ask::Guess, _) => now + self.slow_after / 2,
+        };
+        self.search = Some(Search { asks_all_at, ends_at: now + SEARCH_OUTLASTS_CALL });
+        if now < asks_all_at { Ask::Guess } else { Ask::All }
+    }
+}
