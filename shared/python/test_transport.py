@@ -82,6 +82,7 @@ def test_threads_share_one_connection_and_a_timeout_ends_only_its_own_call(raftd
     with (
         Client(raftdeck_node.address) as client,
         ThreadPoolExecutor(32) as threads,
+        mock.patch("raftdeck.search.SLOW_AFTER_MIN", TIMEOUT),
         mock.patch("raftdeck.caller.ATTEMPT_MAX", TIMEOUT),
         mock.patch.object(sockets, "connect", side_effect=sockets.connect) as connect,
     ):

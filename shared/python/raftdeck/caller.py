@@ -28,7 +28,8 @@ from .errors import Refused as Refused
 from .errors import Unknown as Unknown
 from .forks import PerProcess
 from .plain_grpc import Failed, NotSent
-from .search import Search
+from .pool import Pool
+from .search import AttemptAtGuess, Nodes, split
 from .steps import Step, Steps, run, run_async, sleep, time_left
 from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
 
@@ -39,10 +40,10 @@ SLOW_ATTEMPT_MAX = 32.0
 PAUSE = 0.04  # between attempts
 PAUSE_FULL = 0.2  # between attempts at a cluster that is full, or has been away for long
 
-# The attempt may have been done.
-UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
 # The node refused without a look at the session, so an earlier attempt may still have been done.
 NOT_ADMITTED = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED}
+
+UNKNOWN_CALL = "expected the api port of a current node, not its etcd or peer port"
 
 # In etcd's protocol, only the text tells this from a full store.
 TOO_MANY_REQUESTS = "etcdserver: too many requests"
@@ -71,8 +72,8 @@ class Caller:
         token: str | None = None,
         token_file: str | Path | None = None,
     ) -> None:
-        self._seeds = _split(addresses) if isinstance(addresses, str) else list(addresses)
-        if not self._seeds:
+        addresses = split(addresses) if isinstance(addresses, str) else list(addresses)
+        if not addresses:
             raise ValueError("expected the address of at least one node")
         if bool(cert) != bool(key):
             raise ValueError("expected both cert and key, or neither")
@@ -87,8 +88,7 @@ class Caller:
         self._transport = PerProcess(lambda: Transport(certificates.context() if certificates else None, secret))
         self._group = 1  # of the calls on a stream; 0 if they name none
         self._headers = [("raftdeck-routes", "1")]
-        self._members: list[str] = []
-        self._leader = self._seeds[0]
+        self._nodes = Nodes(addresses)
         self._sessions: PerProcess[dict[str | None, list[wire.SessionCall]]] = PerProcess(dict)
         self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
         self._in_group: dict[int, Any] = {}
@@ -159,94 +159,125 @@ class Caller:
         maybe_done = False
         timeouts: dict[str, float] = {}
         unreachable: set[str] = set()
-        search = Search()
+        asked: set[str] = set()
+        guess = self._nodes.guess(self._group)
+        may_leave = True
         failure: Error = NotDone("no time to ask a node")
         while time_left(deadline):
             if session is not None:
                 if not session.id:
                     session.id = (yield from self._attempts(wire.OpenSessionRequest(), None, deadline, give_up)).session
                 request.session.CopyFrom(session)
-            address = self._leader
+            attempt = AttemptAtGuess(guess, wait_of(request), may_leave)
+            address = attempt.address
             timeout = timeouts.get(address, first_timeout)
-            attempted_at = time.monotonic()
             try:
-                return (yield Step(self._send, self._send_async, (address, request, deadline, timeout)))
+                return (yield Step(self._send, self._send_async, (attempt, request, deadline, timeout)))
             except Failed as error:
                 failed = error
             code, text, headers = failed.code, str(failed), failed.headers
             is_sent = not isinstance(failed, NotSent)
-            must_leave = False
+            # A large request on a slow link must not alternate between two addresses of the leader.
+            may_leave &= not (attempt.has_left and is_sent)
             elapsed = time.monotonic() - started
             pause = PAUSE if elapsed < TIMEOUT / 2 else PAUSE_FULL
-            if time.monotonic() - attempted_at >= 0.9 * timeout:
+            if failed.is_timeout or time.monotonic() - attempt.started >= 0.9 * timeout:
                 timeouts[address] = min(2 * timeout, SLOW_ATTEMPT_MAX)
             elif not (is_sent or failed.is_of_connection):
                 unreachable.add(address)
             if is_sent:
                 unreachable.discard(address)
             self._count = self._count or int(headers.get("raftdeck-groups", 0))
+            is_redirect = code == Code.FAILED_PRECONDITION and not is_of_keys and "raftdeck-session" not in headers
+            if is_redirect and "raftdeck-groups" in headers:
+                # A client that does not route yet learns the group of its request.
+                of_request = self._nodes.guess(int(headers.get("raftdeck-group", self._group)))
+                if of_request is not guess:
+                    attempt.record_reply()
+                    attempt.guess = guess = of_request
+            if not (is_redirect or failed.is_undecided()):
+                attempt.record_reply()
+            elif _turn_to_next(attempt, failed, asked):
+                pause = 0
+            if code == Code.UNIMPLEMENTED and not text:
+                text = f"{address} does not have this call: {UNKNOWN_CALL}"
             failure = NotDone(f"no leader replied in time; last attempt at {address}: {text}")
             if session is not None and headers.get("raftdeck-session") == "expired" and not maybe_done:
                 session.id = 0
             elif "raftdeck-session" in headers or code in NOT_ADMITTED or failed.is_refusal_of_proxy():
                 failure = Refused(code, text)
                 break
-            elif code in UNDECIDED:
+            elif failed.is_undecided():
                 maybe_done |= is_sent and (session is not None or is_bulk)
-                must_leave = True
             elif is_of_keys and text != TOO_MANY_REQUESTS:
                 raise Refused(code, text)
-            elif code == Code.FAILED_PRECONDITION:
-                must_leave = True
             elif code == Code.RESOURCE_EXHAUSTED:
                 failure, pause = Refused(code, text), PAUSE_FULL
                 if elapsed >= give_up.if_full:
                     break
                 if session is not None and not maybe_done:
                     session.seq += 1  # The session may have recorded the refusal.
-            elif code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
+            elif not is_redirect and code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
                 raise Refused(code, text)
-            if must_leave and (yield from self._leave(search, address, failed, attempted_at)):
-                pause = 0
             if is_bulk and maybe_done:
                 raise Unknown(f"the outcome is unknown; the node at {address}: {text}")
             if is_bulk and elapsed > TIMEOUT:
                 break
-            if elapsed >= give_up.if_unreachable and unreachable >= {*self._seeds, *self._members}:
+            if elapsed >= give_up.if_unreachable and unreachable >= set(self._nodes.addresses()):
                 break
             if time_left(deadline) < max(2 * pause, PAUSE):
                 break  # An attempt without time for its reply would only make the outcome unknown.
             yield sleep(pause)
         raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
 
-    def _send(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
+    def _send(self, attempt: AttemptAtGuess, request: Message, deadline: float, timeout: float) -> Any:
         transport = self._transport.get()
-        arguments = (address, request, self._group, self._headers, deadline, timeout)
         thread = threading.get_ident()
         if thread in transport.busy_threads:
             # The handler of a signal calls, and the call that it has interrupted may be the reader of the connection.
-            with closing(transport.separate()) as own:
-                return run(own.attempt(*arguments))
+            with closing(transport.new_pool()) as own:
+                return run(self._attempt(own, attempt, request, deadline, timeout))
         try:
             transport.busy_threads.add(thread)
-            return run(transport.attempt(*arguments))
+            return run(self._attempt(transport.pool, attempt, request, deadline, timeout))
         finally:
             transport.busy_threads.discard(thread)
 
-    async def _send_async(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
-        transport = self._transport.get()
-        return await run_async(transport.attempt(address, request, self._group, self._headers, deadline, timeout))
+    async def _send_async(self, attempt: AttemptAtGuess, request: Message, deadline: float, timeout: float) -> Any:
+        pool = self._transport.get().of_loop().pool
+        return await run_async(self._attempt(pool, attempt, request, deadline, timeout))
 
-    def _leave(self, search: Search, address: str, failed: Failed, attempted_at: float) -> Steps[bool]:
-        """Turns to the next node. Returns whether to ask it without a pause."""
-        self._members = _split(failed.headers.get("raftdeck-members", "")) or self._members
-        if address not in self._members and not failed.is_of_connection:
-            # It may be a load balancer, or a name of several nodes.
-            yield self._transport.get().reroute(address)
-        turn = search.after(address, failed, attempted_at, self._seeds, self._members)
-        if self._leader == address:  # Otherwise another thread has left this node already.
-            self._leader = turn.address
-        return turn.is_at_once
+    def _attempt(
+        self, pool: Pool, attempt: AttemptAtGuess, request: Message, deadline: float, timeout: float
+    ) -> Steps[Any]:
+        try:
+            if isinstance(request, BULK_REQUESTS) and len(self._nodes.addresses()) > 1:
+                # It cannot be repeated at another node, so this one must first show that it answers.
+                yield from attempt.guess.ask(pool, attempt, deadline, timeout)
+                attempt.record_reply()
+            return (yield from attempt.send(pool, request, self._group, self._headers, deadline, timeout))
+        except Failed as failed:
+            self._nodes.learn(failed)
+            if failed.is_undecided() and not (failed.is_of_connection or attempt.has_left):
+                if not isinstance(failed, NotSent):
+                    self._nodes.reconnect(pool, attempt.address)
+                elif attempt.guess.address == attempt.address:
+                    attempt.guess.search(pool, has_head_start=False)
+            raise
+
+
+def _turn_to_next(attempt: AttemptAtGuess, failed: Failed, asked: set[str]) -> bool:
+    """Moves the guess after a failed attempt. Returns whether to go on without a pause."""
+    is_first = attempt.address not in asked
+    asked.add(attempt.address)
+    if attempt.has_left or (failed.is_of_connection and is_first):
+        return True
+    leader = failed.headers.get("raftdeck-leader")
+    if leader and leader != attempt.address:
+        attempt.guess.record_redirect(attempt.address, leader, attempt.started)
+        return leader not in asked
+    attempt.guess.record_failure(attempt.address)
+    return False
 
 
 def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:
@@ -298,7 +329,3 @@ def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) 
 
 def _is_of_keys(request: Message) -> bool:
     return request.DESCRIPTOR.file is keys_pb2.DESCRIPTOR
-
-
-def _split(addresses: str) -> list[str]:
-    return addresses.replace(",", " ").split()

@@ -11,7 +11,7 @@ from typing import cast
 
 from . import sockets
 from .plain_grpc import Channel, Exchange, NotSent
-from .steps import time_left
+from .steps import Step, time_left
 from .stream import Stream
 
 READ_BYTES = 1 << 16
@@ -28,6 +28,7 @@ class Connection(ABC):
     def __init__(self, channel: Channel) -> None:
         self.channel = channel
         self.stream = Stream(channel)
+        self.turn = 0  # among the addresses of its name
         self._users = 0
         self._is_retired = False
         # The lock guards all state. It is reentrant, because the handler of a signal may close the connection.
@@ -217,3 +218,7 @@ class AsyncConnection(Connection, asyncio.Protocol):
         self._will_write = False
         if not self._transport.is_closing() and (data := self.channel.outgoing()):
             self._transport.write(data)
+
+
+def news(connection: Connection, exchange: Exchange, deadline: float) -> Step:
+    return Step(BlockingConnection.wait, AsyncConnection.wait, (connection, exchange, deadline))

@@ -58,7 +58,7 @@ class Keeper:
 
     def __init__(self, client: Client, lease: float, if_stuck: IfStuck) -> None:
         settings = {
-            "addresses": [*client._seeds, *client._members],
+            "addresses": client._nodes.addresses(),
             "pems": client._certificates.pems() if client._certificates else {},
             "token": client._token.text,
             "token_file": client._token.file,

@@ -7,10 +7,10 @@ from typing import Any
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
-from . import jobs_pb2
 from . import keys_pb2 as pb
 from .caller import TIMEOUT, Caller, perform
 from .errors import NotDone, Refused, Unknown
+from .search import WHO_LEADS
 from .steps import Steps, run
 
 
@@ -30,9 +30,9 @@ class Keys:
             raise Unknown(str(error)) from None
 
     def find_leader(self, timeout: float = TIMEOUT) -> Steps[None]:
-        """Learns the other nodes, and saves later calls the step through a follower. Only the leader reads a job."""
+        """Learns the other nodes, and saves later calls the step through a follower."""
         with suppress(Refused):
-            yield from perform(self._caller, jobs_pb2.GetRequest(id=0), timeout)
+            yield from perform(self._caller, WHO_LEADS, timeout)
 
     def grant(self, lease: int, ttl: int) -> Steps[None]:
         """Grants a key lease, unless it exists."""

@@ -25,6 +25,8 @@ PROXY_REFUSALS = {
     "413": Code.OUT_OF_RANGE,
 }
 
+UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
+
 PREFIX_BYTES = 5  # of a message: a flag for compression, and its length
 WINDOW_BYTES = 16 << 20
 STREAM_ID_MAX = 2**30  # The ids of a connection end at twice this.
@@ -40,6 +42,17 @@ class Failed(Exception):
         self.code = code
         self.headers = headers or {}
         self.is_of_connection = False  # A working connection has ended, which says nothing about its node.
+        self.is_timeout = code == Code.DEADLINE_EXCEEDED
+
+    def is_undecided(self) -> bool:
+        """Whether the request may have been done, if it was sent."""
+        return self.code in UNDECIDED
+
+    def before_sending(self) -> "NotSent":
+        """Returns the failure of a request that has waited for what has failed here."""
+        failure = NotSent(str(self), self.is_timeout)
+        failure.is_of_connection = self.is_of_connection
+        return failure
 
     def is_refusal_of_proxy(self) -> bool:
         return self.headers.get(":status") in PROXY_REFUSALS
@@ -48,8 +61,9 @@ class Failed(Exception):
 class NotSent(Failed):
     """The node has certainly not got the request."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, is_timeout: bool = False) -> None:
         super().__init__(Code.UNAVAILABLE, text)
+        self.is_timeout = is_timeout
 
 
 class Exchange:

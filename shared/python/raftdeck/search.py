@@ -1,40 +1,179 @@
-"""Which address a call tries next in its search for the leader."""
+"""Chooses the node for each attempt. The Rust library has the same rules, in `client/guess.rs` and `client/search.rs`.
 
-import random
+A client has a guess of the leader of each group. An attempt goes to the guess. If it fails, the guess moves to the
+leader that the node has named, or else to the next address in turn. If the guess is slow or takes no connection, a
+search runs beside the call: it asks all addresses in parallel who leads, and the leader becomes the guess.
+
+All this belongs to the client, so a call that is cancelled loses none of it.
+"""
+
+import math
 import time
-from typing import NamedTuple
+
+from google.protobuf.empty_pb2 import Empty
+from grpc import StatusCode as Code
 
 from .plain_grpc import Failed, NotSent
+from .pool import Pool
+from .steps import Steps, sleep
+from .transport import Attempt
+
+# `Admin/Members`: every user may ask it, and it succeeds only at a leader that has its majority.
+WHO_LEADS = Empty()
+
+# All times are in seconds.
+SLOW_AFTER_MIN = 0.2  # It grows for a distant or busy leader.
+SLOW_AFTER_MAX = 1.0
+CHECK_EVERY = 0.02  # for the result of a search
+SEARCH_OUTLASTS_CALL = 1.0
+QUESTION_TIMEOUT = 2.0
+QUESTION_PAUSE_MIN = 0.01  # It grows with each question to the same address.
+QUESTION_PAUSE_MAX = 0.25
 
 
-class Turn(NamedTuple):
-    address: str
-    is_at_once: bool = False
+class Nodes:
+    """What a client knows of the nodes. It has no lock, because the handler of a signal may make a call."""
+
+    def __init__(self, given: list[str]) -> None:
+        self.given = given
+        self.members: list[str] = []
+        self.answered_question_at: dict[str, float] = {}
+        self.last_confirmed = given[0]
+        self._guesses: dict[int, Guess] = {}
+
+    def addresses(self) -> list[str]:
+        return list(dict.fromkeys([*self.given, *self.members]))
+
+    def guess(self, group: int) -> "Guess":
+        return self._guesses.get(group) or self._guesses.setdefault(group, Guess(self, group))
+
+    def learn(self, failed: Failed) -> None:
+        self.members = split(failed.headers.get("raftdeck-members", "")) or self.members
+
+    def reconnect(self, pool: Pool, address: str) -> None:
+        """A new connection may lead to another node, unless the address is a member's own."""
+        if address not in self.members:
+            pool.reconnect(address)
 
 
-class Search:
-    """What one call has learned."""
+class Guess:
+    """The node to ask for one group."""
 
-    def __init__(self) -> None:
-        self._asked: set[str] = set()
-        self._balancer: str | None = None  # an address that is no member's own, and has just named the leader
-        self._avoided_until: dict[str, float] = {}
+    def __init__(self, nodes: Nodes, group: int) -> None:
+        self.nodes = nodes
+        self.address = nodes.last_confirmed
+        self.confirmed_at: float | None = None
+        self._group = group or 1  # Any node takes a call that names no group, and a leader is a healthy one.
+        self._turn = 0
+        self._reply_due_at = math.inf  # the earliest since the last reply, also of a call that was cancelled
+        self._slow_after = SLOW_AFTER_MIN
+        self._asks_all_at = 0.0
+        self._search_ends_at = 0.0
 
-    def after(self, address: str, failed: Failed, attempted_at: float, seeds: list[str], members: list[str]) -> Turn:
+    def record_reply(self, address: str, latency: float | None = None) -> None:
+        if address != self.address and self.confirmed_at is not None:
+            return
+        self._confirm(address)
+        if latency is not None:
+            self._slow_after = max(SLOW_AFTER_MIN, min(2 * latency, 2 * self._slow_after, SLOW_AFTER_MAX))
+
+    def record_redirect(self, address: str, leader: str, sent_at: float) -> None:
+        if self.confirmed_at is None or (address == self.address and self.confirmed_at <= sent_at):
+            self.address, self.confirmed_at = leader, None
+
+    def record_failure(self, address: str) -> None:
+        if address != self.address:
+            return  # Another call has left this node already.
+        addresses = self.nodes.addresses()
+        self._turn += 1
+        if addresses[self._turn % len(addresses)] == address:
+            self._turn += 1
+        self.address, self.confirmed_at = addresses[self._turn % len(addresses)], None
+
+    def await_reply(self, due_at: float) -> float:
+        """Returns the time from which the guess counts as slow."""
+        self._reply_due_at = earliest = min(self._reply_due_at, due_at)
+        return earliest + self._slow_after
+
+    def search(self, pool: Pool, has_head_start: bool) -> None:
+        """Begins or prolongs the search. With a head start, a leader that is only busy ends it before it spreads."""
         now = time.monotonic()
-        is_first = address not in self._asked
-        self._asked.add(address)
-        balancer, self._balancer = self._balancer, None
-        if failed.is_of_connection and is_first:
-            return Turn(address, is_at_once=True)
-        if balancer and isinstance(failed, NotSent):
-            # The leader may be reachable only through the balancer, so its own address gets at most half of the time.
-            self._avoided_until[address] = now + (now - attempted_at)
-            return Turn(balancer)
-        if leader := failed.headers.get("raftdeck-leader"):
-            if address not in members:
-                if now < self._avoided_until.get(leader, 0):
-                    return Turn(address)
-                self._balancer = address
-            return Turn(leader, is_at_once=leader not in self._asked)
-        return Turn(random.choice(sorted({*seeds, *members} - {address}) or [address]))
+        if not has_head_start:
+            self._asks_all_at = now
+        elif not self.is_searching():
+            self._asks_all_at = now + self._slow_after / 2
+        self._search_ends_at = now + SEARCH_OUTLASTS_CALL
+        for address in self.nodes.addresses() if now >= self._asks_all_at else [self.address]:
+            pool.start((self, address), self._keep_asking(pool, address))
+
+    def ask(self, pool: Pool, attempt: Attempt, deadline: float, timeout: float) -> Steps[bool]:
+        """Returns whether a node leads. Raises `NotSent` if it gives no answer."""
+        try:
+            yield from attempt.send(pool, WHO_LEADS, 0, [("raftdeck-group", str(self._group))], deadline, timeout)
+        except Failed as failed:
+            if failed.is_undecided():
+                raise failed.before_sending() from None
+            self.nodes.learn(failed)
+            return False
+        return True
+
+    def _keep_asking(self, pool: Pool, address: str) -> Steps[None]:
+        pause = QUESTION_PAUSE_MIN
+        while self.is_searching() and not pool.is_closed:
+            try:
+                leads = yield from self.ask(pool, Attempt(address), math.inf, QUESTION_TIMEOUT)
+                self.nodes.answered_question_at[address] = time.monotonic()
+            except NotSent:
+                leads = False
+            if not self.is_searching():
+                return
+            if leads:
+                self._confirm(address)
+                return
+            if self.confirmed_at is None:  # A leader that is only slow needs no handshakes on top of its load.
+                self.nodes.reconnect(pool, address)
+            yield sleep(pause)
+            pause = min(1.5 * pause, QUESTION_PAUSE_MAX)
+
+    def is_searching(self) -> bool:
+        return time.monotonic() < self._search_ends_at
+
+    def _confirm(self, address: str) -> None:
+        self.address = self.nodes.last_confirmed = address
+        self.confirmed_at = time.monotonic()
+        self._reply_due_at = math.inf
+        self._search_ends_at = 0.0
+
+
+class AttemptAtGuess(Attempt):
+    """Searches while its node is slow. With `may_leave`, it fails once that node is silent and another one leads."""
+
+    def __init__(self, guess: Guess, wait: float, may_leave: bool) -> None:
+        super().__init__(guess.address)
+        self.guess = guess
+        self.may_leave = may_leave
+        self.has_left = False
+        self.started = time.monotonic()
+        self._wait = wait
+
+    def check(self, pool: Pool) -> float:
+        guess = self.guess
+        now = time.monotonic()
+        is_confirmed = guess.confirmed_at is not None
+        if is_confirmed and guess.address != self.address:
+            if self.may_leave and guess.nodes.answered_question_at.get(self.address, 0) < self.started:
+                self.has_left = True
+                raise Failed(Code.DEADLINE_EXCEEDED, f"no reply, and {guess.address} leads")
+            return math.inf
+        # A request may ask the node to wait, but that does not excuse a node that has not replied yet.
+        slow_at = guess.await_reply(max(now, self.started + self._wait) if is_confirmed else now)
+        if now >= slow_at:
+            guess.search(pool, has_head_start=True)
+        return now + CHECK_EVERY if guess.is_searching() else slow_at
+
+    def record_reply(self) -> None:
+        self.guess.record_reply(self.address, None if self._wait else time.monotonic() - self.started)
+
+
+def split(addresses: str) -> list[str]:
+    return addresses.replace(",", " ").split()
