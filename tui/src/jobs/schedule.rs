@@ -569,7 +569,13 @@ async fn add(client: &Client, args: &Add, out: &Out) -> Result<(), Failure> {
 
 async fn change(client: &Client, name: &str, change: Change) -> Result<ScheduleReply, Failure> {
     let request = ChangeScheduleRequest { name: name.to_owned(), change: Some(change), session: None };
-    Ok(client.call(request, CALL_TIMEOUT).await?)
+    match client.call(request, CALL_TIMEOUT).await {
+        // A node drops a change that its release does not have.
+        Err(error) if error.to_string().ends_with("the request has no change") => {
+            Err("the leader runs a release without this command; upgrade all nodes".into())
+        }
+        reply => Ok(reply?),
+    }
 }
 
 fn done(name: &str, reply: &ScheduleReply, what: &str, out: &Out) -> Result<(), Failure> {

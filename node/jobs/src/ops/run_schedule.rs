@@ -86,16 +86,16 @@ impl Jobs {
     }
 
     /// Refuses a run that would submit no job, before it cancels or replaces another one.
-    fn check_run(&self, schedule: &Schedule, plan: RunPlan, at: At) -> Result<(), RunRefusal> {
+    pub(crate) fn check_run(&self, schedule: &Schedule, plan: RunPlan, at: At) -> Result<(), RunRefusal> {
         let cancelled = match plan {
             RunPlan::Full => return Err(RunRefusal::Full),
             RunPlan::Overlapped(job) => return Err(RunRefusal::Overlapped { job, state: self.live.of(job).state }),
-            RunPlan::CancelAndSubmit(job) => self.live.get(&job),
+            RunPlan::CancelAndSubmit(job) | RunPlan::Supersede(job) => self.live.get(&job),
             RunPlan::Submit | RunPlan::SubmitAfter(_) => None,
         };
         let freeing_its_key = cancelled.filter(|job| {
             let has_period = job.options.unique().is_some_and(|unique| matches!(unique.until, Until::Time { .. }));
-            job.state != JobState::Running && !has_period
+            matches!(plan, RunPlan::Supersede(_)) || (job.state != JobState::Running && !has_period)
         });
         let queue = &schedule.job.queue;
         let options = &schedule.extras.options;

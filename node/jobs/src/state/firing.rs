@@ -34,6 +34,8 @@ pub(crate) enum RunPlan {
     Submit,
     SubmitAfter(JobId),
     CancelAndSubmit(JobId),
+    /// The new job takes the place of this one, and its unique key.
+    Supersede(JobId),
     /// The run is skipped, because this job has not finished.
     Overlapped(JobId),
     /// The run is skipped, because the group or the share has too many jobs.
@@ -82,14 +84,16 @@ impl Jobs {
         let is_short = self.queue_counts(&schedule.job.queue).live() < SHORT_QUEUE_JOBS;
         let is_full = self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short);
         let owner = self.ledger.payer(Holding::Schedules, name);
-        let superseded = self.superseded_job(name).filter(|_| trigger != Trigger::Backfill);
+        let superseded = self.superseded_job(name).filter(|job| {
+            trigger != Trigger::Backfill && self.check_run(schedule, RunPlan::Supersede(*job), at).is_ok()
+        });
         // A superseded job makes room for its successor.
         let makes_room = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
         if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!makes_room).into()).is_some()) {
             return Some(RunPlan::Full);
         }
         if let Some(superseded) = superseded {
-            return Some(RunPlan::CancelAndSubmit(superseded));
+            return Some(RunPlan::Supersede(superseded));
         }
         let last = state.last_job.and_then(|last| self.live.get(&last));
         let last = last.as_deref().filter(|_| trigger != Trigger::Backfill && schedule.overlap != Overlap::Allow);
@@ -132,6 +136,11 @@ impl Jobs {
                 // A suspended job waits for an operator instead.
                 let waits = !options.contains(&JobOption::Suspended);
                 options.extend(waits.then_some(JobOption::After { job: last, if_failed: IfFailed::Run }));
+                self.submit_scheduled(name, time_ms, &job, options, at)
+            }
+            RunPlan::Supersede(last) => {
+                self.end_period_of(last);
+                self.change(last, at, |job| job.cancel(at));
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }
             RunPlan::CancelAndSubmit(last) => {

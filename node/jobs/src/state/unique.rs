@@ -138,6 +138,16 @@ impl Jobs {
         }
     }
 
+    /// Frees the key that a live job has for some time.
+    pub(crate) fn end_period_of(&mut self, job: JobId) {
+        let key = self.live.get(&job).and_then(|live| Some(scoped(&live.queue, &live.options.unique()?.key)));
+        if let Some(key) = key
+            && self.uniques.periods.get(&key).is_some_and(|period| period.first.id == job)
+        {
+            self.uniques.forget(&key, &mut self.ledger);
+        }
+    }
+
     /// Whether the work of a job can still be replaced.
     pub(crate) fn is_replaceable(&self, job: JobId) -> bool {
         self.live.get(&job).is_some_and(|live| live.waits_for_start())

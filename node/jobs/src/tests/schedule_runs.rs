@@ -56,6 +56,7 @@ fn the_next_run_supersedes_a_failing_job_of_a_replaced_definition() {
         every_5s(Overlap::Skip),
         Schedule { catch_up: CatchUp::All, ..every_5s(Overlap::Skip) },
         with_option(Overlap::Allow, unique(Until::Finished)),
+        with_option(Overlap::Skip, unique(Until::Time { period_ms: HOUR_MS })),
         with_option(Overlap::Skip, JobOption::Key("k".into())),
     ] {
         for is_manual in [false, true] {
@@ -69,6 +70,20 @@ fn the_next_run_supersedes_a_failing_job_of_a_replaced_definition() {
             assert_eq!((log.state(JobId(1)), log.claim().job), (JobState::Cancelled, JobId(2)), "{schedule:?}");
         }
     }
+}
+
+#[test]
+fn an_old_job_keeps_its_attempts_if_its_successor_would_be_a_duplicate() {
+    let mut log = failing(newest(), &every_5s(Overlap::Skip));
+    let corrected = with_option(Overlap::Skip, unique(Until::Finished));
+    log.apply(Op::SetSchedule(SetSchedule {
+        name: "other".into(),
+        schedule: corrected.clone().into(),
+        replace: false,
+    }));
+    log.apply(Op::RunSchedule(RunSchedule { name: "other".into() }));
+    set(&mut log, &corrected, "right");
+    assert_eq!((next_time(&mut log), log.state(JobId(1))), (Fire::Overlapped, JobState::Retryable));
 }
 
 #[test]
