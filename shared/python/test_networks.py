@@ -14,7 +14,7 @@ import grpc
 import pytest
 from local_cluster import BIN, TIMEOUT, Cluster, until
 from middlebox import Middlebox
-from raftdeck import AsyncClient, Client, Error, NotDone, Refused, Unknown, groups, sockets, transport, wire
+from raftdeck import AsyncClient, Client, Error, NotDone, Refused, Unknown, groups, keys_pb2, sockets, transport, wire
 from raftdeck.testing import TemporaryNode
 
 OUTCOMES = {Refused: "refused", NotDone: "not done", Unknown: "unknown"}
@@ -280,6 +280,22 @@ def test_cancelled_calls_find_a_new_leader_and_each_job_is_submitted_once(tmp_pa
     jobs = [client.client.get(job.id) for job in client.client.jobs(limit=None)]
     assert last.id in [job.id for job in jobs]
     assert len({job.payload for job in jobs}) == len(jobs)
+
+
+def test_keys_that_a_follower_serves_do_not_keep_jobs_from_the_leader(tmp_path, cleanup):
+    site = Site(tmp_path, cleanup, 1)
+    site.start(is_direct=True)
+
+    class WithReader(Client):
+        def _send(self, attempt, request, *times):
+            try:
+                return super()._send(attempt, request, *times)
+            finally:
+                if not isinstance(request, keys_pb2.RangeRequest):
+                    self.call(keys_pb2.RangeRequest(key=b"k"))
+
+    follower = min(set(site.ports) - {site.leader(site.ports)})
+    assert cleanup.enter_context(WithReader(follower)).submit("echo").id == 1
 
 
 def test_the_etcd_port_is_named_as_the_cause(tmp_path, cleanup, capsys):

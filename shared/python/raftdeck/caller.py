@@ -160,7 +160,7 @@ class Caller:
         timeouts: dict[str, float] = {}
         unreachable: set[str] = set()
         asked: set[str] = set()
-        guess = self._nodes.guess(self._group)
+        guess = self._nodes.guess(self._group, is_any_node=is_bulk or is_of_keys)
         may_leave = True
         failure: Error = NotDone("no time to ask a node")
         while time_left(deadline):

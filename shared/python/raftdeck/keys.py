@@ -33,6 +33,8 @@ class Keys:
         """Learns the other nodes, and saves later calls the step through a follower."""
         with suppress(Refused):
             yield from perform(self._caller, WHO_LEADS, timeout)
+            nodes = self._caller._nodes
+            nodes.guess(1, is_any_node=True).confirm(nodes.guess(1).address)
 
     def grant(self, lease: int, ttl: int) -> Steps[None]:
         """Grants a key lease, unless it exists."""

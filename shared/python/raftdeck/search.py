@@ -39,13 +39,15 @@ class Nodes:
         self.members: list[str] = []
         self.answered_question_at: dict[str, float] = {}
         self.last_confirmed = given[0]
-        self._guesses: dict[int, Guess] = {}
+        self._guesses: dict[tuple[int, bool], Guess] = {}
 
     def addresses(self) -> list[str]:
         return list(dict.fromkeys([*self.given, *self.members]))
 
-    def guess(self, group: int) -> "Guess":
-        return self._guesses.get(group) or self._guesses.setdefault(group, Guess(self, group))
+    def guess(self, group: int, is_any_node: bool = False) -> "Guess":
+        """Requests that any node serves have a guess of their own, because their replies do not show who leads."""
+        key = (group, is_any_node)
+        return self._guesses.get(key) or self._guesses.setdefault(key, Guess(self, group))
 
     def learn(self, failed: Failed) -> None:
         self.members = split(failed.headers.get("raftdeck-members", "")) or self.members
@@ -71,9 +73,10 @@ class Guess:
         self._search_ends_at = 0.0
 
     def record_reply(self, address: str, latency: float | None = None) -> None:
-        if address != self.address and self.confirmed_at is not None:
+        """A follower gives some replies too, so later ones do not outweigh a redirect."""
+        if address != self.address:
             return
-        self._confirm(address)
+        self.confirm(address, self.confirmed_at)
         if latency is not None:
             self._slow_after = max(SLOW_AFTER_MIN, min(2 * latency, 2 * self._slow_after, SLOW_AFTER_MAX))
 
@@ -128,7 +131,7 @@ class Guess:
             if not self.is_searching():
                 return
             if leads:
-                self._confirm(address)
+                self.confirm(address)
                 return
             if self.confirmed_at is None:  # A leader that is only slow needs no handshakes on top of its load.
                 self.nodes.reconnect(pool, address)
@@ -138,9 +141,9 @@ class Guess:
     def is_searching(self) -> bool:
         return time.monotonic() < self._search_ends_at
 
-    def _confirm(self, address: str) -> None:
+    def confirm(self, address: str, since: float | None = None) -> None:
         self.address = self.nodes.last_confirmed = address
-        self.confirmed_at = time.monotonic()
+        self.confirmed_at = since or time.monotonic()
         self._reply_due_at = math.inf
         self._search_ends_at = 0.0
 

@@ -101,13 +101,14 @@ impl Attempt {
         let now = Instant::now();
         let mut known = self.routes.lock();
         let guess = known.guess(self.routes.group);
-        if guess.is_confirmed() && guess.address != self.address {
+        if guess.address != self.address {
             return;
         }
         if self.wait.is_zero() {
             guess.record_latency(now - self.started);
         }
-        known.confirm(self.routes.group, &self.address, now);
+        guess.record_reply(now);
+        known.last_confirmed = Some(Arc::clone(&self.address));
     }
 
     /// Records that the node is not the leader. Returns true if it has named another one, which can be asked at once.

@@ -63,6 +63,12 @@ impl Guess {
             self.address = address.into();
         }
         self.confirmed_at = Some(now);
+        self.record_reply(now);
+    }
+
+    /// Records a reply of the guess. A follower gives some replies too, so later ones do not outweigh a redirect.
+    pub(super) fn record_reply(&mut self, now: Instant) {
+        self.confirmed_at.get_or_insert(now);
         self.reply_due_at = None;
         self.search = None;
     }

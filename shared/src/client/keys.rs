@@ -326,8 +326,15 @@ impl Keys {
         self.call(pb::LeaseRevokeRequest { id }, revoke).await.map(drop)
     }
 
-    pub(super) fn use_next_node(&self) {
-        self.routes.leave(&self.routes.guessed());
+    /// For a caller that has given up on a node. The search may have found another one meanwhile.
+    pub(super) fn leave_slow_node(&self) {
+        if self.is_guess_new_or_slow() {
+            self.routes.leave(&self.routes.guessed());
+        }
+    }
+
+    fn is_guess_new_or_slow(&self) -> bool {
+        self.routes.lock().guess(self.routes.group).is_new_or_slow(Instant::now())
     }
 
     /// Calls with a request that changes nothing, so it goes to the next node after any failure of a node.
@@ -362,8 +369,7 @@ impl Keys {
     {
         let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
         loop {
-            let is_doubtful = self.routes.lock().guess(self.routes.group).is_new_or_slow(Instant::now());
-            let route = if is_doubtful { self.answering_node().await? } else { self.routes.next()? };
+            let route = if self.is_guess_new_or_slow() { self.answering_node().await? } else { self.routes.next()? };
             let mut attempt = Attempt::new(&self.routes, &route, NODE_TIMEOUT);
             attempt.may_leave = repeat == Repeat::Allowed;
             let node = || InterceptedService::new(route.channel.clone(), self.headers.clone());
@@ -389,11 +395,11 @@ impl Keys {
                     Err(failure) => status = failure,
                 }
             }
-            if never_sent(&status) || is_undecided(&status) || status.code() == Code::ResourceExhausted {
-                attempt.record_failure(&status);
-            } else {
+            if !never_sent(&status) && !is_undecided(&status) {
                 attempt.record_reply();
             }
+            // Even a refusal may concern only this node.
+            attempt.record_failure(&status);
             let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
             match never_sent(&status) || has_no_leader || (needs_login && is_undecided(&status)) {
                 true if may_retry => failures += 1,

@@ -251,7 +251,7 @@ async fn renew(keys: &Keys, lease: i64, ttl: Duration, mut renewed: Instant) -> 
                 match timeout(ttl / 4, keys.renew(lease)).await {
                     Ok(Ok(exists)) => return exists.then_some(asked),
                     Ok(Err(_)) => sleep(PAUSE).await,
-                    Err(_) => keys.use_next_node(),
+                    Err(_) => keys.leave_slow_node(),
                 }
             }
         };

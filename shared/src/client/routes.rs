@@ -65,7 +65,7 @@ pub(super) struct Known {
     open: BTreeMap<String, Route>,
     guesses: BTreeMap<GroupId, Guess>,
     /// The first guess for another group.
-    last_confirmed: Option<Arc<str>>,
+    pub(super) last_confirmed: Option<Arc<str>>,
     pub(super) being_asked: BTreeSet<(GroupId, Arc<str>)>,
     pub(super) answered_question_at: BTreeMap<Arc<str>, Instant>,
 }
@@ -151,7 +151,10 @@ impl Routes {
     }
 
     pub(super) fn record_leader(&self, address: &str) {
-        self.lock().confirm(self.group, address, Instant::now());
+        let mut known = self.lock();
+        let guess = known.guess(self.group);
+        guess.confirm(address, Instant::now());
+        known.last_confirmed = Some(Arc::clone(&guess.address));
     }
 
     /// Moves the guess from this address to the next in turn.
@@ -206,12 +209,6 @@ impl Known {
     pub(super) fn spread(&mut self, group: GroupId) {
         let address = &self.addresses[group.position() % self.addresses.len()];
         self.guesses.entry(group).or_insert_with(|| Guess::new(address.as_str().into()));
-    }
-
-    pub(super) fn confirm(&mut self, group: GroupId, address: &str, now: Instant) {
-        let guess = self.guess(group);
-        guess.confirm(address, now);
-        self.last_confirmed = Some(Arc::clone(&guess.address));
     }
 
     pub(super) fn route(&mut self, address: &str) -> Result<Route, ClientError> {
