@@ -145,8 +145,8 @@ def test_a_group_shares_requests_and_a_generator_is_not_held_back(name, jobs):
 def test_a_message_that_kombu_repeats_is_one_job_but_a_task_id_can_be_used_again(name, jobs, monkeypatch):
     send, errors = Client._send, [Unknown("lost")]
 
-    def lose_a_reply(client, attempt, request, *times):
-        reply = send(client, attempt, request, *times)
+    def lose_a_reply(client, address, request, *times):
+        reply = send(client, address, request, *times)
         if isinstance(request, wire.SubmitRequest) and errors:
             raise errors.pop()
         return reply

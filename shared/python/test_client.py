@@ -50,11 +50,11 @@ def test_a_worker_claims_while_its_ack_has_no_answer_and_learns_of_a_refusal(clu
     second_runs = threading.Event()
 
     class Slow(Client):
-        def _send(self, attempt, request, deadline, patience):
+        def _send(self, address, request, deadline, patience):
             if isinstance(request, wire.AckRequest):
                 second_runs.wait(2 * TIMEOUT)
                 request.acks[0].lease.token += 1
-            return super()._send(attempt, request, deadline, patience)
+            return super()._send(address, request, deadline, patience)
 
     for payload in ("first", "second"):
         submit(payload, queue=name)

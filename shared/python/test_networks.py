@@ -287,9 +287,9 @@ def test_keys_that_a_follower_serves_do_not_keep_jobs_from_the_leader(tmp_path, 
     site.start(is_direct=True)
 
     class WithReader(Client):
-        def _send(self, attempt, request, *times):
+        def _send(self, address, request, *times):
             try:
-                return super()._send(attempt, request, *times)
+                return super()._send(address, request, *times)
             finally:
                 if not isinstance(request, keys_pb2.RangeRequest):
                     self.call(keys_pb2.RangeRequest(key=b"k"))

@@ -330,11 +330,11 @@ class ClientTest(unittest.TestCase):
         replies: list[wire.SubmitReply] = []
 
         class Lossy(Client):
-            def _send(self, attempt: str, request: Any, deadline: float, patience: float) -> Any:
+            def _send(self, address: str, request: Any, deadline: float, patience: float) -> Any:
                 if isinstance(request, wire.SubmitRequest) and not replies:
-                    replies.append(super()._send(attempt, request, deadline, patience))
+                    replies.append(super()._send(address, request, deadline, patience))
                     address = "127.0.0.1:1"
-                return super()._send(attempt, request, deadline, patience)
+                return super()._send(address, request, deadline, patience)
 
         with Lossy(nodes.addresses()) as client:
             self.assertEqual(client.submit("echo").id, replies[0].job.id)

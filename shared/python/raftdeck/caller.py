@@ -29,7 +29,7 @@ from .errors import Unknown as Unknown
 from .forks import PerProcess
 from .plain_grpc import Failed, NotSent
 from .pool import Pool
-from .search import AttemptAtGuess, Nodes, split
+from .search import AttemptAtGuess, Guess, Nodes, split
 from .steps import Step, Steps, run, run_async, sleep, time_left
 from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
 
@@ -160,28 +160,25 @@ class Caller:
         timeouts: dict[str, float] = {}
         unreachable: set[str] = set()
         asked: set[str] = set()
-        guess = self._nodes.guess(self._group, is_any_node=is_bulk or is_of_keys)
-        may_leave = True
         failure: Error = NotDone("no time to ask a node")
         while time_left(deadline):
             if session is not None:
                 if not session.id:
                     session.id = (yield from self._attempts(wire.OpenSessionRequest(), None, deadline, give_up)).session
                 request.session.CopyFrom(session)
-            attempt = AttemptAtGuess(guess, wait_of(request), may_leave)
-            address = attempt.address
+            guess = self._guess_for(request)
+            address = guess.address
+            attempted_at = time.monotonic()
             timeout = timeouts.get(address, first_timeout)
             try:
-                return (yield Step(self._send, self._send_async, (attempt, request, deadline, timeout)))
+                return (yield Step(self._send, self._send_async, (address, request, deadline, timeout)))
             except Failed as error:
                 failed = error
             code, text, headers = failed.code, str(failed), failed.headers
             is_sent = not isinstance(failed, NotSent)
-            # A large request on a slow link must not alternate between two addresses of the leader.
-            may_leave &= not (attempt.has_left and is_sent)
             elapsed = time.monotonic() - started
             pause = PAUSE if elapsed < TIMEOUT / 2 else PAUSE_FULL
-            if failed.is_timeout or time.monotonic() - attempt.started >= 0.9 * timeout:
+            if failed.is_timeout or time.monotonic() - attempted_at >= 0.9 * timeout:
                 timeouts[address] = min(2 * timeout, SLOW_ATTEMPT_MAX)
             elif not (is_sent or failed.is_of_connection):
                 unreachable.add(address)
@@ -189,15 +186,9 @@ class Caller:
                 unreachable.discard(address)
             self._count = self._count or int(headers.get("raftdeck-groups", 0))
             is_redirect = code == Code.FAILED_PRECONDITION and not is_of_keys and "raftdeck-session" not in headers
-            if is_redirect and "raftdeck-groups" in headers:
-                # A client that does not route yet learns the group of its request.
-                of_request = self._nodes.guess(int(headers.get("raftdeck-group", self._group)))
-                if of_request is not guess:
-                    attempt.record_reply()
-                    attempt.guess = guess = of_request
             if not (is_redirect or failed.is_undecided()):
-                attempt.record_reply()
-            elif _turn_to_next(attempt, failed, asked):
+                guess.record_reply(address)
+            elif _turn_to_next(self._guess_for(request), address, attempted_at, failed, asked):
                 pause = 0
             if code == Code.UNIMPLEMENTED and not text:
                 text = f"{address} does not have this call: {UNKNOWN_CALL}"
@@ -230,26 +221,32 @@ class Caller:
             yield sleep(pause)
         raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
 
-    def _send(self, attempt: AttemptAtGuess, request: Message, deadline: float, timeout: float) -> Any:
+    def _guess_for(self, request: Message) -> Guess:
+        if isinstance(request, BULK_REQUESTS) or _is_of_keys(request):
+            return self._nodes.guess(self._group, is_any_node=True)
+        # A new client learns the number of groups in the middle of a call.
+        own = groups.of_request(request, self._count) if self._count > 1 else set()
+        return self._nodes.guess(own.pop() if len(own) == 1 else self._group)
+
+    def _send(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
         transport = self._transport.get()
         thread = threading.get_ident()
         if thread in transport.busy_threads:
             # The handler of a signal calls, and the call that it has interrupted may be the reader of the connection.
             with closing(transport.new_pool()) as own:
-                return run(self._attempt(own, attempt, request, deadline, timeout))
+                return run(self._attempt(own, address, request, deadline, timeout))
         try:
             transport.busy_threads.add(thread)
-            return run(self._attempt(transport.pool, attempt, request, deadline, timeout))
+            return run(self._attempt(transport.pool, address, request, deadline, timeout))
         finally:
             transport.busy_threads.discard(thread)
 
-    async def _send_async(self, attempt: AttemptAtGuess, request: Message, deadline: float, timeout: float) -> Any:
+    async def _send_async(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
         pool = self._transport.get().of_loop().pool
-        return await run_async(self._attempt(pool, attempt, request, deadline, timeout))
+        return await run_async(self._attempt(pool, address, request, deadline, timeout))
 
-    def _attempt(
-        self, pool: Pool, attempt: AttemptAtGuess, request: Message, deadline: float, timeout: float
-    ) -> Steps[Any]:
+    def _attempt(self, pool: Pool, address: str, request: Message, deadline: float, timeout: float) -> Steps[Any]:
+        attempt = AttemptAtGuess(self._guess_for(request), address, wait_of(request))
         try:
             if isinstance(request, BULK_REQUESTS) and len(self._nodes.addresses()) > 1:
                 # It cannot be repeated at another node, so this one must first show that it answers.
@@ -258,25 +255,25 @@ class Caller:
             return (yield from attempt.send(pool, request, self._group, self._headers, deadline, timeout))
         except Failed as failed:
             self._nodes.learn(failed)
-            if failed.is_undecided() and not (failed.is_of_connection or attempt.has_left):
+            if failed.is_undecided() and not (failed.is_of_connection or failed.has_other_leader):
                 if not isinstance(failed, NotSent):
-                    self._nodes.reconnect(pool, attempt.address)
-                elif attempt.guess.address == attempt.address:
+                    self._nodes.reconnect(pool, address)
+                elif attempt.guess.address == address:
                     attempt.guess.search(pool, has_head_start=False)
             raise
 
 
-def _turn_to_next(attempt: AttemptAtGuess, failed: Failed, asked: set[str]) -> bool:
+def _turn_to_next(guess: Guess, address: str, attempted_at: float, failed: Failed, asked: set[str]) -> bool:
     """Moves the guess after a failed attempt. Returns whether to go on without a pause."""
-    is_first = attempt.address not in asked
-    asked.add(attempt.address)
-    if attempt.has_left or (failed.is_of_connection and is_first):
+    is_first = address not in asked
+    asked.add(address)
+    if failed.has_other_leader or (failed.is_of_connection and is_first):
         return True
     leader = failed.headers.get("raftdeck-leader")
-    if leader and leader != attempt.address:
-        attempt.guess.record_redirect(attempt.address, leader, attempt.started)
+    if leader and leader != address:
+        guess.record_redirect(address, leader, attempted_at)
         return leader not in asked
-    attempt.guess.record_failure(attempt.address)
+    guess.record_failure(address)
     return False
 
 

@@ -42,6 +42,7 @@ class Failed(Exception):
         self.code = code
         self.headers = headers or {}
         self.is_of_connection = False  # A working connection has ended, which says nothing about its node.
+        self.has_other_leader = False  # The attempt was given up, because the search has found one.
         self.is_timeout = code == Code.DEADLINE_EXCEEDED
 
     def is_undecided(self) -> bool:
@@ -52,6 +53,7 @@ class Failed(Exception):
         """Returns the failure of a request that has waited for what has failed here."""
         failure = NotSent(str(self), self.is_timeout)
         failure.is_of_connection = self.is_of_connection
+        failure.has_other_leader = self.has_other_leader
         return failure
 
     def is_refusal_of_proxy(self) -> bool:

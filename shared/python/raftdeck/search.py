@@ -65,6 +65,9 @@ class Guess:
         self.nodes = nodes
         self.address = nodes.last_confirmed
         self.confirmed_at: float | None = None
+        # Attempts leave a node once between two replies. Otherwise a large request on a slow link could alternate
+        # between two addresses of the leader.
+        self.may_leave = True
         self._group = group or 1  # Any node takes a call that names no group, and a leader is a healthy one.
         self._turn = 0
         self._reply_due_at = math.inf  # the earliest since the last reply, also of a call that was cancelled
@@ -74,6 +77,7 @@ class Guess:
 
     def record_reply(self, address: str, latency: float | None = None) -> None:
         """A follower gives some replies too, so later ones do not outweigh a redirect."""
+        self.may_leave = True
         if address != self.address:
             return
         self.confirm(address, self.confirmed_at)
@@ -149,13 +153,12 @@ class Guess:
 
 
 class AttemptAtGuess(Attempt):
-    """Searches while its node is slow. With `may_leave`, it fails once that node is silent and another one leads."""
+    """Searches while its node is slow. It fails once that node is silent and another one leads."""
 
-    def __init__(self, guess: Guess, wait: float, may_leave: bool) -> None:
-        super().__init__(guess.address)
+    def __init__(self, guess: Guess, address: str, wait: float) -> None:
+        super().__init__(address)
         self.guess = guess
-        self.may_leave = may_leave
-        self.has_left = False
+        self._may_leave = guess.may_leave
         self.started = time.monotonic()
         self._wait = wait
 
@@ -164,9 +167,11 @@ class AttemptAtGuess(Attempt):
         now = time.monotonic()
         is_confirmed = guess.confirmed_at is not None
         if is_confirmed and guess.address != self.address:
-            if self.may_leave and guess.nodes.answered_question_at.get(self.address, 0) < self.started:
-                self.has_left = True
-                raise Failed(Code.DEADLINE_EXCEEDED, f"no reply, and {guess.address} leads")
+            if self._may_leave and guess.nodes.answered_question_at.get(self.address, 0) < self.started:
+                failure = Failed(Code.DEADLINE_EXCEEDED, f"no reply, and {guess.address} leads")
+                failure.has_other_leader = True
+                guess.may_leave = False
+                raise failure
             return math.inf
         # A request may ask the node to wait, but that does not excuse a node that has not replied yet.
         slow_at = guess.await_reply(max(now, self.started + self._wait) if is_confirmed else now)
