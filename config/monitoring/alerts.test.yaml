@@ -46,6 +46,7 @@ tests:
       - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x20 }
       - { series: 'raftdeck_build_info{job="pods",instance="s1",cluster="staging"}', values: 1x20 }
       - { series: 'raftdeck_server_has_leader{job="pods",instance="n1"}', values: 1x5 0x15 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="cut_off"}', values: _x6 1x14 }
       - { series: 'raftdeck_server_has_leader{job="pods",instance="s1"}', values: 1x20 }
     alert_rule_test:
       - { eval_time: 4m, alertname: RaftdeckHasNoLeader }
@@ -57,40 +58,63 @@ tests:
               summary: No node knows a leader
               description: Nothing is accepted until a majority of the nodes reach each other. `raftdeck status` shows which ones are missing.
 
-  - name: one disk fills in 99 minutes, and another gets one large file
+  - name: a new cluster has the hosts of an earlier one, and one node stops
     interval: 1m
     input_series:
-      - { series: 'raftdeck_disk_free_bytes{job="pods",instance="n1"}', values: 100-1x99 }
-      - { series: 'raftdeck_disk_free_bytes{job="pods",instance="n2"}', values: 100x20 30x79 }
-      - { series: 'raftdeck_disk_free_limit_bytes{job="pods",instance="n1"}', values: 1x99 }
-      - { series: 'raftdeck_disk_free_limit_bytes{job="pods",instance="n2"}', values: 1x99 }
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="old"}', values: 1x5 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="n2",cluster="old"}', values: 1x5 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="new"}', values: _x6 1x5 stale }
+      - { series: 'raftdeck_build_info{job="pods",instance="n2",cluster="new"}', values: _x6 1x20 }
+      - { series: 'raftdeck_server_has_leader{job="pods",instance="n2"}', values: 1x30 }
     alert_rule_test:
-      - { eval_time: 10m, alertname: RaftdeckDiskWillFill }
-      - eval_time: 30m
-        alertname: RaftdeckDiskWillFill
-        exp_alerts:
-          - exp_labels: { job: pods, instance: n1, severity: warning }
-            exp_annotations: { summary: n1 will be low on disk space within 4 hours }
+      - { eval_time: 20m, alertname: RaftdeckAllNodesAreDown }
 
-  - name: backups stop, never begin, or miss one node
-    interval: 5m
+  - name: a rolling restart raises nothing
+    interval: 1m
     input_series:
-      - { series: 'raftdeck_build_info{job="pods",instance="a1",cluster="stopped"}', values: 1x400 }
-      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="a1"}', values: 60x400 }
-      - { series: 'raftdeck_build_info{job="pods",instance="b1",cluster="never"}', values: 1x400 }
-      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="b1"}', values: 0x400 }
-      - { series: 'raftdeck_build_info{job="pods",instance="c1",cluster="daily"}', values: 1x400 }
-      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="c1"}', values: 60x288 86400x112 }
-      - { series: 'raftdeck_build_info{job="pods",instance="c2",cluster="daily"}', values: 1x400 }
-      - { series: 'raftdeck_backup_last_complete_timestamp_seconds{job="pods",instance="c2"}', values: 60x400 }
+      - { series: 'raftdeck_server_leader_changes_seen_total{job="pods",instance="n1"}', values: 0+1x20 }
     alert_rule_test:
-      - { eval_time: 25h, alertname: RaftdeckBackupIsOverdue }
-      - eval_time: 27h
+      - { eval_time: 15m, alertname: RaftdeckLeaderChangesOften }
+
+  - name: one group has no leader, and another has no vote to spare
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_build_info{job="pods",instance="n2",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="cut_off",group="2"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="cut_off",group="3"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n2",cause="quorum_at_risk",member="n1"}', values: 1x20 }
+      - { series: 'raftdeck_group_has_leader{job="pods",instance="n2",group="3"}', values: 1x20 }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: RaftdeckHasNoLeader }
+      - { eval_time: 5m, alertname: RaftdeckProblem }
+      - eval_time: 5m
+        alertname: RaftdeckGroupHasNoLeader
+        exp_alerts:
+          - exp_labels: { job: pods, cluster: shop, group: "2", severity: critical }
+            exp_annotations:
+              summary: Group 2 has no leader
+              description: Its queues accept nothing. `raftdeck groups` shows which replicas are missing.
+      - eval_time: 5m
+        alertname: RaftdeckQuorumAtRisk
+        exp_alerts:
+          - exp_labels: { job: pods, instance: n2, cause: quorum_at_risk, member: n1, severity: critical }
+            exp_annotations:
+              summary: One more failure stops the cluster, or one of its groups
+              description: Bring n1 back, or replace it.
+
+  - name: an overdue backup is one alert for its cluster
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_build_info{job="pods",instance="n2",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="backup_overdue",member="n1"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n2",cause="backup_overdue",member="n2"}', values: 1x20 }
+    alert_rule_test:
+      - eval_time: 10m
         alertname: RaftdeckBackupIsOverdue
         exp_alerts:
-          - exp_labels: { job: pods, cluster: stopped, severity: warning }
-            exp_annotations: { summary: No complete backup in the last 26 hours }
-          - exp_labels: { job: pods, cluster: never, severity: warning }
+          - exp_labels: { job: pods, cluster: shop, severity: warning }
             exp_annotations: { summary: No complete backup in the last 26 hours }
 
   - name: the problem of a queue is one alert across a failover, and other causes have theirs
@@ -125,16 +149,3 @@ tests:
         exp_alerts:
           - exp_labels: { job: far, instance: n1, cause: slow_link, severity: warning, member: n3, to: n3 }
             exp_annotations: { summary: The link to n3 is slow }
-
-  - name: a node has one alert for lost data, in whichever groups
-    interval: 1m
-    input_series:
-      - { series: 'raftdeck_server_damaged{job="pods",instance="n1"}', values: 0x20 }
-      - { series: 'raftdeck_group_damaged{job="pods",instance="n1",group="2"}', values: 1x20 }
-      - { series: 'raftdeck_group_damaged{job="pods",instance="n1",group="3"}', values: 1x20 }
-    alert_rule_test:
-      - eval_time: 11m
-        alertname: RaftdeckDiskLostData
-        exp_alerts:
-          - exp_labels: { job: pods, instance: n1, severity: warning }
-            exp_annotations: { summary: "n1 has lost data, and has not been refilled for 10 minutes" }

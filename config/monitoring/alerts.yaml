@@ -1,5 +1,7 @@
 # Alert rules for Prometheus. `promtool check rules config/monitoring/alerts.yaml` checks them, and
 # `promtool test rules config/monitoring/alerts.test.yaml` tests some.
+#
+# The nodes find the problems, see docs/reference/problems.md. These rules only report them, except for the first alert.
 groups:
   - name: raftdeck
     rules:
@@ -9,11 +11,12 @@ groups:
         expr: topk by (job, instance) (1, group by (instance, job, namespace, cluster, exported_cluster) (raftdeck_build_info))
 
       # All other rules need a metric of a node that runs. The first half knows each cluster for a day. The second lasts
-      # longer, but only if no other cluster has nodes that answer. A cluster whose addresses now serve a restored one is not down.
+      # longer, but only if no other cluster has nodes that answer. An address counts only for the cluster that it has served last.
       - alert: RaftdeckAllNodesAreDown
         expr: >-
           (
-            group by (job, namespace, cluster, exported_cluster) (last_over_time(raftdeck_build_info[1d]) unless on (job, instance) raftdeck_build_info)
+            group by (job, namespace, cluster, exported_cluster)
+            (topk by (job, instance) (1, max_over_time(timestamp(raftdeck_build_info)[1d:1m])))
             unless group by (job, namespace, cluster, exported_cluster) (raftdeck_build_info)
           )
           or on () absent(raftdeck_server_has_leader)
@@ -23,43 +26,54 @@ groups:
           summary: No node answers Prometheus
           description: All nodes are down, or their port for metrics cannot be reached. `raftdeck status` says which.
 
+      # The diagnosis of the nodes, with its severity. An alert goes on when another node takes over.
+      - record: raftdeck:problem
+        expr: >-
+          group by (job, namespace, cluster, exported_cluster, cause, severity, member, queue, handler, schedule, worker, user, resource)
+          (raftdeck_problem_active * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+
+      # A replica without a leader reports cut_off. Its whole group has none if no other replica has one.
       - alert: RaftdeckHasNoLeader
         expr: >-
-          max by (job, namespace, cluster, exported_cluster)
-          (raftdeck_server_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) == 0
+          group by (job, namespace, cluster, exported_cluster)
+          (raftdeck_problem_active{cause="cut_off", group=~"|1"} * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+          unless on (job, namespace, cluster, exported_cluster)
+          (raftdeck_server_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: No node knows a leader
           description: Nothing is accepted until a majority of the nodes reach each other. `raftdeck status` shows which ones are missing.
 
-      - alert: RaftdeckNodeIsCutOff
-        expr: raftdeck_server_has_leader == 0
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} knows no leader"
-
-      - alert: RaftdeckQuorumAtRisk
-        expr: raftdeck_server_voters_reached - floor(raftdeck_server_voters / 2) <= 1 and raftdeck_server_voters > 2
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: One more failure stops the cluster
-          description: "The leader reaches {{ $value }} more nodes than half of them. Bring the others back, or replace them."
-
       - alert: RaftdeckGroupHasNoLeader
         expr: >-
-          max by (job, namespace, cluster, exported_cluster, group)
-          (raftdeck_group_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) == 0
+          group by (job, namespace, cluster, exported_cluster, group)
+          (raftdeck_problem_active{cause="cut_off", group!=""} * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+          unless on (job, namespace, cluster, exported_cluster, group)
+          (raftdeck_group_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "Group {{ $labels.group }} has no leader"
           description: Its queues accept nothing. `raftdeck groups` shows which replicas are missing.
 
+      - alert: RaftdeckNodeIsCutOff
+        expr: group without (group) (raftdeck_problem_active{cause="cut_off"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader"
+
+      - alert: RaftdeckQuorumAtRisk
+        expr: raftdeck_problem_active{cause="quorum_at_risk"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: One more failure stops the cluster, or one of its groups
+          description: "Bring {{ $labels.member }} back, or replace it."
+
       - alert: RaftdeckGroupLacksAReplica
-        expr: raftdeck_group_replicas_reached < raftdeck_group_replicas and raftdeck_group_is_leader == 1
+        expr: raftdeck_problem_active{cause="silent", group!=""}
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -67,35 +81,35 @@ groups:
           description: The cluster may have no spare node. Add one.
 
       - alert: RaftdeckNodeIsDown
-        expr: raftdeck_network_peer_up == 0 and on (job, instance) raftdeck_server_is_leader == 1
+        expr: >-
+          label_replace(group without (cause, group) (raftdeck_problem_active{cause=~"closed_port|no_answer|silent"}), "to", "$1", "member", "(.*)")
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The leader does not reach {{ $labels.to }}"
+          summary: "{{ $labels.instance }} does not reach {{ $labels.to }}"
 
       - alert: RaftdeckLeaderChangesOften
-        expr: increase(raftdeck_server_leader_changes_seen_total[15m]) > 4
+        expr: raftdeck_problem_active{cause="frequent_elections"}
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} changes of the leader in 15 minutes"
+          summary: The leader changes often
           description: Look for slow disks, slow connections between the nodes, and too little CPU time.
 
       - alert: RaftdeckLosesOperations
-        expr: rate(raftdeck_server_proposals_failed_total[5m]) > 0.1
-        for: 5m
+        expr: raftdeck_problem_active{cause="unknown_outcomes"}
+        for: 1m
         labels: { severity: warning }
         annotations:
           summary: Clients often do not learn whether their requests were done
 
       - alert: RaftdeckDiskIsSlow
-        expr: histogram_quantile(0.99, rate(raftdeck_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.25
-        for: 5m
+        expr: raftdeck_problem_active{cause="slow_disk"}
+        for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: one write of 100 takes {{ $value | humanizeDuration }}"
+          summary: "The disk of {{ $labels.instance }} is slow"
           description: Each request waits for the disks of a majority.
 
-      # The nodes judge a round trip by the timing of their cluster.
       - alert: RaftdeckNetworkIsSlow
         expr: >-
           label_replace(raftdeck_problem_active{cause="slow_link"}, "to", "$1", "member", "(.*)")
@@ -104,97 +118,86 @@ groups:
         annotations:
           summary: "The link to {{ $labels.to }} is slow"
 
-      # The wait is longer than the window, so that one large file is no trend.
       - alert: RaftdeckDiskWillFill
-        expr: >-
-          predict_linear(raftdeck_disk_free_bytes[15m], 4 * 3600) < raftdeck_disk_free_limit_bytes
-          and raftdeck_disk_free_bytes >= raftdeck_disk_free_limit_bytes
-        for: 20m
+        expr: raftdeck_problem_active{cause="disk_filling"}
+        for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} will be low on disk space within 4 hours"
+          summary: "{{ $labels.instance }} will be low on disk space"
+          description: "`raftdeck status` says when."
 
       - alert: RaftdeckDiskIsFilling
-        expr: raftdeck_disk_free_bytes < raftdeck_disk_free_limit_bytes
+        expr: raftdeck_problem_active{cause="low_disk"}
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is low on disk space"
           description: If a majority of the nodes is, submits are refused. `raftdeck purge --state completed` deletes completed jobs.
 
       - alert: RaftdeckMemoryIsFilling
-        expr: raftdeck_memory_used_bytes > 0.8 * raftdeck_memory_limit_bytes
+        expr: raftdeck_problem_active{cause="memory"}
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: Jobs and keys take most of their memory
+          summary: Jobs and keys are filling their memory
           description: At the limit, new ones are refused. Run or cancel jobs, delete keys, or give the nodes more memory.
 
       - alert: RaftdeckDiskLostData
-        expr: raftdeck_server_damaged == 1 or max without (group) (raftdeck_group_damaged) == 1
+        expr: raftdeck_problem_active{cause="resyncing"}
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has lost data, and has not been refilled for 10 minutes"
+          summary: "{{ $labels.instance }} has lost data, and has not been resynced for 10 minutes"
 
       - alert: RaftdeckClockIsWrong
-        expr: abs(raftdeck_server_clock_ahead_seconds) > 0
+        expr: raftdeck_problem_active{cause="clock_skew"}
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}; the node does not lead"
+          summary: "The clock of {{ $labels.instance }} is wrong; the node does not lead"
 
       - alert: RaftdeckCertificateExpires
-        expr: raftdeck_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        expr: raftdeck_problem_active{cause="certificate_expires"}
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "`raftdeck cert node` makes a new one. Nodes read it without a restart."
+          summary: "The certificate of {{ $labels.member }}{{ $labels.user }} expires soon"
+          description: "`raftdeck cert renew` makes a new one. Nodes read it without a restart."
 
-      # A cluster that was never backed up reports 0. The last line gives a new cluster time for its first backup.
       - alert: RaftdeckBackupIsOverdue
-        expr: >-
-          time() - max by (job, namespace, cluster, exported_cluster)
-          (raftdeck_backup_last_complete_timestamp_seconds * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node) > 26 * 3600
-          and group by (job, namespace, cluster, exported_cluster) (last_over_time(raftdeck_build_info[1d] offset 26h))
+        expr: group by (job, namespace, cluster, exported_cluster) (raftdeck:problem{cause="backup_overdue"})
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: No complete backup in the last 26 hours
 
       - alert: RaftdeckFaultInjected
-        expr: raftdeck_faults_active > 0
+        expr: raftdeck_problem_active{cause="fault_injected"}
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} injected faults; `raftdeck heal` ends them"
-
-      # The diagnosis of the nodes, with its severity. An alert goes on when another node takes over.
-      - record: raftdeck:problem
-        expr: >-
-          group by (job, namespace, cluster, exported_cluster, cause, severity, member, queue, handler, schedule, worker, user)
-          (raftdeck_problem_active * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+          summary: "{{ $labels.instance }} has injected faults; `raftdeck heal` ends them"
 
       - alert: RaftdeckJobsWait
-        expr: raftdeck:problem{cause=~"no_worker|job_stuck|paused|throttled|held_by_keys|backlog|queue_full"}
+        expr: raftdeck:problem{cause=~"no_worker|job_stuck|jobs_snoozed|paused|throttled|held_by_keys|backlog|queue_full"}
         for: 1m
         annotations:
           summary: "Queue {{ $labels.queue }} does not keep up: {{ $labels.cause }}"
           description: "`raftdeck status` has the remedy."
 
       - alert: RaftdeckJobsFail
-        expr: raftdeck:problem{cause=~"handler_failing|jobs_discarded|worker_failing|poison_job|schedule_failing"}
+        expr: raftdeck:problem{cause=~"handler_failing|jobs_discarded|worker_failing|worker_lost|poison_job|schedule_failing"}
         for: 1m
         annotations:
           summary: "Jobs of {{ $labels.handler }} in queue {{ $labels.queue }} fail: {{ $labels.cause }}"
           description: "`raftdeck status` has the remedy."
 
-      # All causes of nodes and users that no rule above covers.
+      # All causes that no rule above covers.
       - alert: RaftdeckProblem
         expr: >-
           raftdeck:problem{queue="",
-          cause!~"closed_port|no_answer|cut_off|frequent_elections|unknown_outcomes|slow_link|disk_filling|memory",
-          cause!~"resyncing|clock_skew|certificate_expires|backup_overdue|fault_injected"}
+          cause!~"closed_port|no_answer|silent|cut_off|quorum_at_risk|frequent_elections|unknown_outcomes|slow_disk|slow_link",
+          cause!~"disk_filling|low_disk|memory|resyncing|clock_skew|certificate_expires|backup_overdue|fault_injected"}
+          or raftdeck:problem{cause="near_limit"}
         for: 1m
         annotations:
-          summary: "{{ $labels.member }}{{ $labels.user }}: {{ $labels.cause }}"
+          summary: "{{ $labels.member }}{{ $labels.user }}{{ $labels.queue }}: {{ $labels.cause }}"
           description: "`raftdeck status` has the remedy."

@@ -12,7 +12,7 @@ from programs import WITHIN_S, Programs, free_etcd_ports, wait_for
 
 PAGE = "docs/reference/metrics.md"
 
-# The leader of group 1 has the first two, and the leader of the queue's group the third.
+# The leader of group 1 has the first, and the leaders of the queues' groups the others.
 OF_LEADERS = ("raftdeck_server_voters", "raftdeck_problem_active", "raftdeck_job_attempts_total")
 
 
@@ -41,8 +41,8 @@ def check(programs: Programs) -> Iterator[str]:
         shape = ["--nodes", "2", "--groups", "2", "--replicas", "2"]
         programs.run(home, "raftdeck", "up", *shape, "--tls", "--etcd-port", str(ports[0]))
         programs.run(home, "raftdeck", "submit", "echo", "--wait")
-        programs.run(home, "raftdeck", "user", "set", "shop", "--role", "viewer")
-        programs.run(home, "raftdeck", "token", "create", "shop", "--for", "1h")
+        programs.run(home, "raftdeck", "limit", "full", "--waiting", "1")
+        programs.run(home, "raftdeck", "submit", "echo", "--queue", "full", "--delay", "1h")
 
         def with_leaders() -> str | None:
             scraped = "".join(scrape(home / ".raftdeck/certs", port) for port in ports)

@@ -12,7 +12,7 @@ from programs import Programs, wait_for
 from terminal import Terminal, opened
 
 PAGE = "docs/tutorials/console.md"
-HEALTHY = r"quorum OK(?s:.*)Logs agree"
+HEALTHY = r"quorum OK(?s:.*in sync){3}"
 
 
 def move_to_leader(terminal: Terminal) -> str:
@@ -81,7 +81,8 @@ def follow(terminal: Terminal) -> Iterator[str]:
     open_confirmation(terminal, "x")
     terminal.press("y")
     terminal.expect("2 links cut for")
-    terminal.expect(rf"(?!{isolated})n\d A +LEADER")
+    terminal.expect(f"{isolated} .*cut off")
+    terminal.expect(rf"(?!{isolated})n\d +LEADER")
     yield "partition"
     terminal.press("H")
     terminal.expect("healed")

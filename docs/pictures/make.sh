@@ -16,9 +16,8 @@ draw() {
 }
 
 draw votes 80x24 1700ms '3'
-draw split 120x40 5100ms ''
-draw split-80x24 80x24 5100ms ''
 
+RAFTDECK=$program ./overview.sh
 RAFTDECK=$program ./slow-motion.sh
 
 # Lessons run in the simulator, which gives the same result every time.

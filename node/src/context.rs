@@ -17,7 +17,7 @@ use raftdeck_host::{
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::bootstrap::Standing, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
-    client::{Credentials, Dial, admin},
+    client::{ClusterCredentials, Dial, admin},
     cluster::{ClusterFile, JobSettings},
     wire,
 };
@@ -63,7 +63,7 @@ pub struct NodeContext {
     /// The busiest queues of the groups that this node leads, if there are several groups.
     pub led_queues: Arc<Mutex<Vec<wire::QueueStatus>>>,
     /// For connections to other nodes.
-    pub credentials: Credentials,
+    pub credentials: ClusterCredentials,
     /// The number of jobs that this node's executor runs.
     pub executing: Arc<AtomicU64>,
     pub unavailable_handlers: tokio::sync::watch::Sender<raftdeck_executor::Unavailable>,
@@ -84,6 +84,11 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
+    /// Whether the link to a peer is down. Only such a peer may leave with its replicas: one that hangs may still use them.
+    pub(crate) fn is_disconnected_from(&self, peer: NodeId) -> bool {
+        peer != self.node && self.links.view(peer).0 == wire::LinkState::Down
+    }
+
     /// A time limit that follows the timing of the cluster. `default` is that for the default timing.
     pub(crate) fn limit(&self, default: Duration) -> Duration {
         self.cluster.timing.stretch(default)

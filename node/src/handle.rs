@@ -126,6 +126,8 @@ pub struct ReplicaState {
     pub format: LogFormat,
     /// See [`Replica::replicates_audit`].
     pub replicates_audit: bool,
+    /// All nodes read records of certificates. In a log that was never used, this is so before `format` says it.
+    pub records_certificates: bool,
     pub health: Health,
 }
 

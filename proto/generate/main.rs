@@ -21,10 +21,19 @@ const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the re
     pub legacy: ::core::option::Option<crate::legacy::Legacy>,
 "#;
 
-/// The requests of calls that were added to a released service. Their methods have a default, so that an implementation of the
+/// The calls that were added to a released service. Their methods have a default, so that an implementation of the
 /// released trait still compiles.
-const ADDED_CALLS: [&str; 5] =
-    ["RecordBackupRequest", "SearchAuditRequest", "ReloadRequest", "FindKeysRequest", "ProcessLogRequest"];
+const ADDED_CALLS: &[&str] = &[
+    "record_backup",
+    "search_audit",
+    "reload",
+    "find_keys",
+    "process_log",
+    "record_certificates",
+    "check_user_change",
+    "check_member_change",
+    "check_place",
+];
 
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -65,12 +74,8 @@ fn main() -> ExitCode {
 
 /// Gives the methods of [`ADDED_CALLS`] a body. The generator's own option for that would also change the types of streams.
 fn with_default_methods(mut code: String) -> String {
-    for request in ADDED_CALLS {
-        let parameter = format!(
-            "request: tonic::Request<super::{request}>,
-        ) ->"
-        );
-        let Some(start) = code.find(&parameter) else { continue };
+    for method in ADDED_CALLS {
+        let Some(start) = code.find(&format!("async fn {method}(\n            &self,")) else { continue };
         let end = start + code[start..].find(';').expect("a method without a body ends with a semicolon");
         let body = " {
             Err(tonic::Status::unimplemented(\"this server does not have the call\"))
@@ -102,6 +107,8 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("MemberAddress.etcd", "String::is_empty"),
         ("MemberAddress.http", "String::is_empty"),
         ("MemberAddress.moved", "std::ops::Not::not"),
+        ("Problem.resource", "String::is_empty"),
+        ("ChangeScheduleRequest.run", "std::ops::Not::not"),
         ("OperatorRequest.config_change", "String::is_empty"),
     ] {
         let attribute = format!("#[serde(skip_serializing_if = \"{is_unset}\")]");
@@ -138,7 +145,8 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         "Memory",
         "Problem",
     ];
-    let jobs = ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup", "Progress", "Step", "Dependency"];
+    let jobs =
+        ["ListReply", "Job", "JobEvent", "JobSummary", "JobGroup", "JobTiming", "Progress", "Step", "Dependency"];
     let keys = ["KeysSummary", "LockRow", "KeyRow", "LeaseRow", "WatchRow"];
     let requests = [
         "PurgeRequest",

@@ -4,6 +4,7 @@ import json
 import os
 import random
 import signal
+import subprocess
 import time
 
 import pytest
@@ -11,7 +12,7 @@ from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
 from celery_workers import Application, children, other_app
 from kombu import Exchange, Queue
-from local_cluster import TIMEOUT, until
+from local_cluster import BIN, TIMEOUT, until
 from raftdeck import Client, Refused, Unknown, keys_pb2, wire
 from raftdeck.celery import broadcasts, framing, housekeeping, messages, repeats
 from raftdeck.celery.publisher import Publisher
@@ -277,6 +278,19 @@ def test_a_second_run_sends_other_arguments_under_the_same_task_id(node, applica
         (job,) = node.client.jobs(handler="celery_app.sends_another_each_run", query=f"unique:{sender}/*")
         node.client.wait(job.id, TIMEOUT)
         assert len(node.client.jobs(handler="celery_app.text", query=f"unique:{sent}/*")) == 2
+
+
+def test_a_retry_counts_as_a_failed_attempt(node, application):
+    own = application()
+    own.start()
+    result = own.task("flaky", 1).delay()
+    result.get(TIMEOUT)
+    retry, first = node.client.jobs(query=f"unique:{result.id}/*")
+    for job in (first, retry):
+        node.client.wait(job.id, TIMEOUT)
+    listed = json.loads(subprocess.check_output([BIN / "raftdeck", "--connect", node.address, "queues", "--json"]))
+    (figures,) = next(queue["handlers"] for queue in listed["queues"] if queue["name"] == first.queue)
+    assert (figures["completed"], figures["failed"]) == (1, 1)
 
 
 def test_a_second_run_does_not_repeat_its_retry(node, application):

@@ -13,6 +13,7 @@ use tonic::{
 
 use crate::{
     groups::{EPOCH_HEADER, GROUP_HEADER, GROUPS_HEADER},
+    plain::plain,
     wire,
 };
 
@@ -21,6 +22,9 @@ pub const LEADER_HEADER: &str = "raftdeck-leader";
 
 /// The header in which such a node names the api addresses of all members, separated by commas.
 pub const MEMBERS_HEADER: &str = "raftdeck-members";
+
+/// The header in which a client names the cluster that it expects, and a node of another cluster names its own as it refuses.
+pub const CLUSTER_HEADER: &str = "raftdeck-cluster";
 
 /// The header in which a node says why a session does not allow a call.
 pub const SESSION_HEADER: &str = "raftdeck-session";
@@ -58,6 +62,16 @@ pub fn cut_error(text: &str) -> Cow<'_, str> {
 pub fn invalid_value(what: &'static str, message: String) -> Status {
     let mut status = Status::invalid_argument(message);
     status.metadata_mut().insert(INVALID_HEADER, AsciiMetadataValue::from_static(what));
+    status
+}
+
+/// The refusal of a call for the cluster `expected` by a node of the cluster `own`.
+#[doc(hidden)]
+#[must_use]
+pub fn other_cluster(own: &str, expected: &str) -> Status {
+    let message = plain(&format!("the node belongs to cluster {own:.64}, not to cluster {expected:.64}"));
+    let mut status = Status::failed_precondition(message);
+    status.metadata_mut().insert(CLUSTER_HEADER, own.parse().unwrap_or(AsciiMetadataValue::from_static("")));
     status
 }
 

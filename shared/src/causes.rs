@@ -33,7 +33,7 @@ impl ProblemCause {
                 "give all nodes and clients the same [tls], and check that the port is that of the node"
             }
             ProblemCause::OtherCluster => {
-                "give all nodes the same cluster file, and check the address of the node in it"
+                "give all nodes and clients the same cluster file, and check the address of the node in it"
             }
             ProblemCause::NotLoopback => "add [tls] to the cluster file",
             ProblemCause::TooFar => {

@@ -315,13 +315,13 @@ pub fn request(request: &Request, names: Names<'_>) -> String {
         Request::Backup(_) => "make a backup".into(),
         Request::ChangeUser(request) => user_change(request),
         Request::SetSchedule(name) => format!("set schedule {name}"),
-        Request::ChangeSchedule(ChangeScheduleRequest { name, change, .. }) => {
+        Request::ChangeSchedule(ChangeScheduleRequest { name, change, run, .. }) => {
             let what = match change {
                 Some(Change::Pause(_)) => "pause",
                 Some(Change::Resume(_)) => "resume",
                 Some(Change::Remove(_)) => "remove",
                 Some(Change::Backfill(_)) => "backfill",
-                Some(Change::Run(_)) => "run",
+                None if *run => "run",
                 None => "change",
             };
             format!("{what} schedule {name}")

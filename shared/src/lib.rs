@@ -25,6 +25,8 @@ mod group_replies;
 pub mod groups;
 pub mod identity;
 pub mod ids;
+#[doc(hidden)]
+pub mod issuer;
 pub mod job_events;
 pub mod legacy;
 pub mod moment;

@@ -2,11 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use raftdeck_types::ordered::Order as _;
+use raftdeck_types::{JobState, ordered::Order as _};
 
 use crate::{
     query::error_pattern,
-    wire::{JobGroup, JobSummary},
+    wire::{JobGroup, JobSummary, JobTiming},
 };
 
 /// A summary keeps so many of its largest groups. The jobs of further ones are in the sum only.
@@ -40,11 +40,37 @@ impl JobSummary {
     }
 }
 
+#[doc(hidden)]
+impl JobTiming {
+    #[must_use]
+    pub fn of_job(state: JobState, run_at_ms: u64, expires_at_ms: Option<u64>, now_ms: u64) -> JobTiming {
+        let mut timing = JobTiming { examined: 1, ..JobTiming::default() };
+        // A retryable job only waits for its backoff, which a retry is meant to skip.
+        let has_been_due =
+            matches!(state, JobState::Available | JobState::Running | JobState::Retryable | JobState::Completed);
+        if expires_at_ms.is_some_and(|expires_at_ms| expires_at_ms <= now_ms) {
+            timing.expired = 1;
+        } else if run_at_ms > now_ms && !has_been_due {
+            timing.not_due = 1;
+            timing.last_due_in_ms = run_at_ms - now_ms;
+        }
+        timing
+    }
+
+    pub fn append(&mut self, next: JobTiming) {
+        self.examined += next.examined;
+        self.expired += next.expired;
+        self.not_due += next.not_due;
+        self.last_due_in_ms = self.last_due_in_ms.max(next.last_due_in_ms);
+    }
+}
+
 /// A summary while it is counted.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     jobs: u64,
+    timing: Option<JobTiming>,
     /// In the order in which they were first seen.
     groups: Vec<JobGroup>,
     /// The place of each, by state, handler and pattern.
@@ -65,14 +91,22 @@ impl Tally {
         }
     }
 
+    pub fn add_timing(&mut self, timing: JobTiming) {
+        self.timing.get_or_insert_default().append(timing);
+    }
+
     pub fn add_summary(&mut self, summary: JobSummary) {
+        if let Some(timing) = summary.timing {
+            self.add_timing(timing);
+        }
         self.jobs += summary.jobs_beyond(usize::MAX);
         summary.groups.into_iter().for_each(|group| self.add_group(group));
     }
 
     #[must_use]
     pub fn into_summary(self) -> JobSummary {
-        let mut summary = JobSummary { jobs: self.jobs, groups: self.groups, ..JobSummary::default() };
+        let mut summary =
+            JobSummary { jobs: self.jobs, groups: self.groups, timing: self.timing, ..JobSummary::default() };
         if summary.groups.len() > GROUPS_MAX {
             summary.sort();
             summary.groups.truncate(GROUPS_MAX);
@@ -101,6 +135,21 @@ mod tests {
             summary.groups.iter().map(|g| format!("{} {}: {}", g.jobs, g.handler, g.pattern)).collect();
         assert_eq!(groups, ["4 mail: HTTP 503", "3 mail: port * is closed", "2 mail: HTTP 401", "1 count: HTTP 503"]);
         assert_eq!((summary.jobs, summary.jobs_beyond(4)), (13, 3));
+    }
+
+    #[test]
+    fn the_timing_shows_that_an_older_node_has_counted_a_part() {
+        let mut summary = JobSummary { jobs: 7, ..JobSummary::default() };
+        for timing in [
+            JobTiming::of_job(JobState::Discarded, 0, Some(50), 100),
+            JobTiming::of_job(JobState::Cancelled, 900, None, 100),
+            JobTiming::of_job(JobState::Scheduled, 300, Some(400), 100),
+            JobTiming::of_job(JobState::Retryable, 5_000, None, 100),
+        ] {
+            summary.append(JobSummary { jobs: 1, timing: Some(timing), ..JobSummary::default() });
+        }
+        assert_eq!(summary.jobs, 11);
+        assert_eq!(summary.timing, Some(JobTiming { examined: 4, expired: 1, not_due: 2, last_due_in_ms: 800 }));
     }
 
     #[test]

@@ -65,7 +65,11 @@ fn refused(error: MessageError, text: &str) -> What {
 
 fn change_schedule(change: Change) -> What {
     let name = "daily".into();
-    operator(Request::ChangeSchedule(ChangeScheduleRequest { name, change: Some(change), session: None }))
+    operator(Request::ChangeSchedule(ChangeScheduleRequest { name, change: Some(change), ..Default::default() }))
+}
+
+fn run_schedule() -> What {
+    operator(Request::ChangeSchedule(ChangeScheduleRequest { name: "daily".into(), run: true, ..Default::default() }))
 }
 
 fn operator(request: Request) -> What {
@@ -222,13 +226,13 @@ fn examples() -> Vec<(What, &'static str)> {
             "10.0.0.9:5000 asked n1 to call UserAdd(ann) as root",
         ),
         (
-            operator(Request::Place(PlaceRequest { change: Some(place_request::Change::Drain(2)) })),
+            operator(Request::Place(PlaceRequest { change: Some(place_request::Change::Drain(2)), force: false })),
             "10.0.0.9:5000 asked n1 to drain n2",
         ),
         (operator(Request::SetLimits("mail".into())), "10.0.0.9:5000 asked n1 to set the limits of queue mail"),
         (operator(Request::SetSchedule("daily".into())), "10.0.0.9:5000 asked n1 to set schedule daily"),
         (change_schedule(Change::Pause("why".into())), "10.0.0.9:5000 asked n1 to pause schedule daily"),
-        (change_schedule(Change::Run(true)), "10.0.0.9:5000 asked n1 to run schedule daily"),
+        (run_schedule(), "10.0.0.9:5000 asked n1 to run schedule daily"),
         (change_schedule(Change::Resume(true)), "10.0.0.9:5000 asked n1 to resume schedule daily"),
         (change_schedule(Change::Remove(true)), "10.0.0.9:5000 asked n1 to remove schedule daily"),
         (change_schedule(Change::Backfill(TimeRange::default())), "10.0.0.9:5000 asked n1 to backfill schedule daily"),

@@ -1,6 +1,7 @@
 //! The integration tests of the client library, in one executable. To run a part:
 //! `cargo test --workspace --test shared client::`.
 
+mod added_fields;
 mod client;
 mod describe;
 mod generated;

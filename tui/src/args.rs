@@ -58,8 +58,8 @@ static FIRST: &[Verb] = &[
         "Try it: start a throwaway cluster with sample jobs and open the console",
     ),
     Verb::of::<WithConsole<learn::Learn>>("learn", "List the lessons about Raft, or take one"),
-    Verb::live::<up::Up>("up", "Start a local cluster, or any of its nodes that are down"),
-    Verb::bound::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
+    Verb::change::<up::Up>("up", "Start a local cluster, or any of its nodes that are down"),
+    Verb::change::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
     Verb::of::<init::Init>(
         "init",
         "Prepare a deployment: write the cluster file, certificates, and a folder for each machine",
@@ -73,21 +73,21 @@ static FIRST: &[Verb] = &[
         "doctor",
         "Diagnose problems, suggest remedies, and collect a folder for a bug report, without secrets",
     ),
-    Verb::bound::<submit::Submit>("submit", "Submit a job, or many"),
-    Verb::bound::<schedule::Add>(
+    Verb::change::<submit::Submit>("submit", "Submit a job, or many"),
+    Verb::change::<schedule::Add>(
         "schedule add",
         "Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`",
     ),
     Verb::of::<schedule::List>("schedule list", "List schedules and their next runs"),
     Verb::of::<schedule::History>("schedule history", "List up to 1000 recent runs and their jobs"),
-    Verb::bound::<schedule::Pause>(
+    Verb::on_rows::<schedule::Pause>(
         "schedule pause",
         "Pause a schedule; runs that are due during the pause are skipped",
     ),
-    Verb::bound::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
-    Verb::bound::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
-    Verb::bound::<schedule::Run>("schedule run", "Run a schedule now, even if it is paused"),
-    Verb::bound::<schedule::Backfill>("schedule backfill", "Submit up to 1000 past runs with no job in the history"),
+    Verb::on_rows::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
+    Verb::on_rows::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
+    Verb::on_rows::<schedule::Run>("schedule run", "Run a schedule now, even if it is paused"),
+    Verb::change::<schedule::Backfill>("schedule backfill", "Submit up to 1000 past runs with no job in the history"),
     Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
     Verb::of::<list::ShowArgs>("job", "Show a job and its history"),
     Verb::of::<queues::Queues>("queues", "List queues with job counts"),
@@ -115,7 +115,7 @@ static FIRST: &[Verb] = &[
 /// These follow [`commands::VERBS`] in the palette and in completions.
 static LATER: &[Verb] = &[
     Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
-    Verb::bound::<restore::Restore>(
+    Verb::change::<restore::Restore>(
         "restore",
         "Restore a backup's jobs, keys and users into a new cluster; `up` then starts it",
     ),
@@ -123,55 +123,61 @@ static LATER: &[Verb] = &[
         "audit",
         "Show the audit log: operator requests with their time, user, address, arguments and outcome",
     ),
-    Verb::bound::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
-    Verb::bound::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
-    Verb::bound::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
-    Verb::bound::<cert::All>(
+    Verb::change::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
+    Verb::change::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
+    Verb::change::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
+    Verb::change::<cert::All>(
         "cert all",
         "Create a missing CA, and node and admin certificates that are missing or expiring",
     ),
-    Verb::bound::<cert::Renew>("cert renew", "Reissue node and client certificates, with the same names and roles"),
+    Verb::change::<cert::Renew>("cert renew", "Reissue node and client certificates, with the same names and roles"),
     Verb::of::<cert::Check>(
         "cert check",
         "Validate all certificates in the folder, including those from your own CA; exit with 1 if one cannot be used",
     ),
     Verb::of::<cert::List>("cert list", "List certificates, with their owners and when they expire"),
-    Verb::bound::<user::Set>(
+    Verb::change::<user::Set>(
         "user set",
         "Add a user, or replace its roles, queues and key prefixes; this also applies to certificates with its name",
     )
     .alias("add"),
-    Verb::of::<user::List>("user list", "List users and the ids of their tokens"),
-    Verb::bound::<user::Disable>(
+    Verb::of::<user::List>(
+        "user list",
+        "List users and holders of certificates, with their rights and the ids of their tokens",
+    ),
+    Verb::on_rows::<user::Disable>(
         "user disable",
         "Lock a user out: revoke its tokens, and refuse certificates with its name until the next `user set`",
     ),
-    Verb::bound::<user::Remove>(
+    Verb::on_rows::<user::Remove>(
         "user remove",
         "Remove a user and its tokens; certificates with its name get their own role back",
     ),
-    Verb::bound::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
-    Verb::bound::<user::RevokeToken>("token revoke", "Revoke a token"),
+    Verb::change::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
+    Verb::on_rows::<user::RevokeToken>("token revoke", "Revoke a token"),
     Verb::of::<config::Show>("config show", "Show the cluster-wide settings, and the addresses of the members"),
     Verb::of::<config::Diff>("config diff", "Compare the cluster-wide settings with a file or the nodes' files"),
-    Verb::bound::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
-    Verb::bound::<config::Address>("config address", "Change the addresses of a member"),
-    Verb::bound::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
+    Verb::change::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
+    Verb::change::<config::Address>("config address", "Change the addresses of a member"),
+    Verb::change::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
     Verb::of::<share::List>("share list", "List each user's usage and limits"),
-    Verb::bound::<share::Free>(
+    Verb::change::<share::Free>(
         "share free",
         "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
     ),
-    Verb::bound::<share::Remove>("share remove", "Remove the share of a user"),
-    Verb::bound::<recover::Recover>(
+    Verb::change::<share::Remove>("share remove", "Remove the share of a user"),
+    Verb::change::<recover::Recover>(
         "recover",
         "Recover a group or a cluster from a surviving node after the majority is permanently lost",
     ),
-    Verb::live::<reload::Reload>("reload", "Make nodes read their handlers and certificates again, without a restart"),
+    Verb::change::<reload::Reload>(
+        "reload",
+        "Make nodes read their handlers and certificates again, without a restart",
+    ),
     Verb::of::<faults::Faults>("faults", "List active and past faults, with their effect"),
     Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
-    Verb::bound::<WithConsole<scenario::Run>>(
+    Verb::change::<WithConsole<scenario::Run>>(
         "scenario",
         "Run a scenario on the running cluster and check its expectations",
     ),
@@ -182,23 +188,23 @@ static LATER: &[Verb] = &[
          Compares a hash ring with 64 virtual nodes per node, rendezvous hashing and a placement table: the replicas on \
          each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.",
     ),
-    Verb::bound::<bench::Bench>("bench", "Benchmark a temporary cluster, or a running one"),
-    Verb::live::<load::LoadArgs>(
+    Verb::change::<bench::Bench>("bench", "Benchmark a temporary cluster, or a running one"),
+    Verb::change::<load::LoadArgs>(
         "load",
         "Put a light, mixed load on a running cluster, and check that every job ends as it should",
     ),
-    Verb::bound::<chaos::Chaos>("chaos", "Inject random faults while jobs run, check the result, and write a report"),
-    Verb::bound::<lock::Lock>("lock", "Run a command while holding a lock"),
-    Verb::bound::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
+    Verb::change::<chaos::Chaos>("chaos", "Inject random faults while jobs run, check the result, and write a report"),
+    Verb::change::<lock::Lock>("lock", "Run a command while holding a lock"),
+    Verb::change::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
     Verb::of::<WithConsole<console::BareKeys>>(
         "keys",
         "Read, write and watch coordination keys\n\n\
          Without a command, lists the key bindings of the console, as `bindings` does.",
     ),
     Verb::of::<keys::Get>("keys get", "Print keys with their values"),
-    Verb::bound::<keys::put::Put>("keys put", "Set a key; with a command, the key exists only while the command runs"),
-    Verb::bound::<keys::delete::Delete>("keys delete", "Delete keys"),
-    Verb::bound::<keys::revoke::Revoke>("keys revoke", "Revoke a lease and delete its keys"),
+    Verb::change::<keys::put::Put>("keys put", "Set a key; with a command, the key exists only while the command runs"),
+    Verb::on_rows::<keys::delete::Delete>("keys delete", "Delete keys"),
+    Verb::on_rows::<keys::revoke::Revoke>("keys revoke", "Revoke a lease and delete its keys"),
     Verb::of::<keys::Watch>("keys watch", "Watch keys and print each change"),
     Verb::of::<keys::Services>("services", "List services and their addresses: the keys below services/"),
     Verb::of::<WithConsole<console::Bindings>>("bindings", "List console key bindings"),

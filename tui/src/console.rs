@@ -20,6 +20,7 @@ use raftdeck_control::{
     failure::Failure,
     text::{count, ms, values},
 };
+use raftdeck_shared::ids::GroupId;
 use serde_json::{Value, json};
 
 use crate::{Out, with_console::WithConsole};
@@ -38,7 +39,7 @@ impl Execute for WithConsole<Console> {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Record {
     /// File to write; it must not exist
     file: PathBuf,
@@ -56,6 +57,10 @@ impl Execute for Record {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         record(&View::complete(context.target()?).await, self, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Record { group: self.group.default_to(group)?, ..self.clone() })
     }
 }
 

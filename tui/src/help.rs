@@ -53,6 +53,21 @@ const FIRST_STEPS: &str = "  raftdeck demo                   try a throwaway clu
   raftdeck up                     start a local cluster that keeps its data
   raftdeck submit echo hi --wait  run a job on it";
 
+/// The commands of `-h`, which fits a terminal of 80 by 24.
+const COMMON: [(&str, &str); 11] = [
+    ("status", "Show the nodes, the leader, the queues and the problems"),
+    ("submit", "Submit a job"),
+    ("jobs, job", "List jobs, or show one"),
+    ("queues, workers", "List queues, or workers"),
+    ("errors", "List failed jobs by their errors"),
+    ("retry, cancel", "Run jobs again, or cancel them"),
+    ("up, down", "Start or stop a local cluster"),
+    ("kill, restart", "End a node, or start it again"),
+    ("cut, heal", "Partition the network, or end all faults"),
+    ("backup", "Back up the cluster to a file"),
+    ("learn", "Take a lesson about Raft"),
+];
+
 /// Words that are no commands, because they could mean several.
 const ADVICE: [(&[&str], &str); 2] = [
     (&["stop", "crash"], "`raftdeck kill NODE` ends one node, and `raftdeck down` stops all local nodes"),
@@ -74,10 +89,18 @@ pub fn by_topic(command: &clap::Command) -> Vec<(&'static str, Vec<clap::Command
 /// The parser of the command line. Its help is by topic, if one of the `words` asks for help: others need not wait for it.
 pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     let command = Cli::command();
-    if !words.any(|word| matches!(word.as_str(), "help" | "--help" | "-h")) {
-        return command;
-    }
+    let Some(request) = words.find(|word| matches!(word.as_str(), "help" | "--help" | "-h")) else { return command };
     let heading = *command.get_styles().get_header();
+    let start = format!(
+        "{{about-with-newline}}\n{heading}First steps:{heading:#}\n{FIRST_STEPS}\n\n{{usage-heading}} {{usage}}\n\n"
+    );
+    if request == "-h" {
+        let common = COMMON.map(|(names, does)| format!("  {names:<17}{does}\n")).concat();
+        return command.help_template(format!(
+            "{start}{heading}Common commands:{heading:#}\n{common}\
+             `raftdeck --help` lists all commands, and `raftdeck help COMMAND` explains one."
+        ));
+    }
     let topics = by_topic(&command).into_iter().map(|(topic, verbs)| {
         let verbs = verbs.into_iter().enumerate().map(|(place, verb)| verb.display_order(place));
         // The layout and the line breaks are those of clap.
@@ -87,8 +110,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     });
     let topics: String = topics.collect();
     command.help_template(format!(
-        "{{about-with-newline}}\n{heading}First steps:{heading:#}\n{FIRST_STEPS}\n\n\
-         {{usage-heading}} {{usage}}\n\n{topics}{heading}Options:{heading:#}\n{{options}}\n\n\
+        "{start}{topics}{heading}Options:{heading:#}\n{{options}}\n\n\
          `raftdeck help COMMAND` explains a command."
     ))
 }
@@ -105,6 +127,16 @@ pub fn refusal(error: &clap::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_short_help_fits_one_screen_and_names_real_commands() {
+        let mut command = parser(["-h".to_owned()].into_iter()).term_width(80);
+        let help = command.render_help().to_string();
+        assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+        for name in COMMON.iter().flat_map(|(names, _)| names.split(", ")) {
+            assert!(command.find_subcommand(name).is_some(), "{name}");
+        }
+    }
 
     #[test]
     fn each_command_has_one_topic() {

@@ -42,6 +42,11 @@ pub trait Source: Args + Send + Sync + 'static {
     }
 
     fn read(&self, target: Target) -> impl Future<Output = Result<Listing, Failure>>;
+
+    /// See [`Execute::in_group`].
+    fn in_group(&self, _: GroupId) -> Option<Self> {
+        None
+    }
 }
 
 #[derive(Debug)]
@@ -76,6 +81,10 @@ impl<S: Source> Execute for List<S> {
         let read = Partial { found: rows, missing };
         read.print(&context.out, json, || table::weighted(self.source.columns(), context.out.columns, &read.found))?;
         Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(List { source: self.source.in_group(group)? })
     }
 }
 
@@ -155,6 +164,7 @@ impl Source for Errors {
         let request = ListRequest { query: query.to_string(), summary: true, ..ListRequest::default() };
         let reply = filter::search(&target.client_of_caller()?, request, &target.caller).await?;
         let summary = reply.summary.unwrap_or_default();
+        self.filter.warn_of_mistakes(summary.jobs, &Context::of_target(&target, false)).await;
         if let others @ 1.. = summary.jobs_beyond(usize::MAX) {
             target.caller.tell(&format!("{others} more jobs are in smaller groups"));
         }
@@ -207,7 +217,7 @@ impl Source for Backups {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Entries {
     /// Name of the node [default: the leader]
     node: Option<String>,
@@ -234,6 +244,10 @@ impl Source for Entries {
         let json = Value::from_iter(log.rows.iter().map(entries::to_json));
         Ok(Listing::new(json!({ "entries": json }), log.rows.iter().map(entries::row)))
     }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Entries { group: self.group.default_to(group)?, ..self.clone() })
+    }
 }
 
 #[derive(Debug, Args)]
@@ -252,6 +266,10 @@ impl Source for Locks {
         let missing = beyond_limit("locks", found.more_locks > 0 || found.locks_unknown);
         Ok(Listing::new(json!({ "locks": json }), found.locks.iter().map(keys::lock_row)).without(missing))
     }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Locks { group: self.group.default_to(group)? })
+    }
 }
 
 #[derive(Debug, Args)]
@@ -269,6 +287,10 @@ impl Source for Leases {
         let json = Value::from_iter(found.leases.iter().map(keys::lease_json));
         let missing = beyond_limit("leases", found.more_leases > 0);
         Ok(Listing::new(json!({ "leases": json }), found.leases.iter().map(keys::lease_row)).without(missing))
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Leases { group: self.group.default_to(group)? })
     }
 }
 
@@ -305,6 +327,10 @@ impl Source for Watches {
         missing.extend(beyond_limit("watches", summaries.iter().any(|(_, summary)| summary.more_watchers > 0)));
         let all = Watched::of_all(summaries);
         Ok(Listing::new(json!({ "watches": all }), all.iter().map(Watched::row)).without(missing))
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Watches { group: self.group.default_to(group)? })
     }
 }
 

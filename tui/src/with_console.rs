@@ -4,7 +4,7 @@ use clap::{ArgMatches, Args, FromArgMatches};
 use raftdeck_console::ConsoleArgs;
 use raftdeck_control::failure::Failure;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WithConsole<A> {
     pub args: A,
     pub console_args: ConsoleArgs,

@@ -7,7 +7,7 @@ use raftdeck_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Table,
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 
-use crate::Grant;
+use crate::{Certificate, Certificates, Grant, TooManyNames};
 
 const USERS_MAX: usize = 1_000;
 
@@ -62,6 +62,8 @@ pub enum Change {
     },
     /// As `Set`, with several roles or with prefixes of keys.
     Grant(Grant),
+    /// Notes that a certificate with this name exists. It adds no user, and changes no right.
+    RecordCertificate(Certificate),
 }
 
 impl Change {
@@ -76,7 +78,15 @@ impl Change {
 
     /// The log format that a node must read to apply this change.
     pub fn format(&self) -> LogFormat {
-        if matches!(self, Change::Grant(_)) { Feature::Grants.since() } else { LogFormat(1) }
+        match self {
+            Change::RecordCertificate(_) => Feature::CertificateRecords.since(),
+            Change::Grant(_) => Feature::Grants.since(),
+            Change::Set { .. }
+            | Change::Disable
+            | Change::Remove
+            | Change::AddToken(_)
+            | Change::RevokeToken { .. } => LogFormat(1),
+        }
     }
 }
 
@@ -94,11 +104,17 @@ pub enum Refusal {
     TooManyUsers,
     #[error("user {0} has {TOKENS_MAX} tokens, the limit")]
     TooManyTokens(CompactString),
+    #[error(transparent)]
+    TooManyNames(#[from] TooManyNames),
 }
 
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "change user {}", self.user)
+        match self.change {
+            // The name may come from another CA, and contain anything.
+            Change::RecordCertificate(_) => write!(f, "record a certificate of {}", self.user.escape_debug()),
+            _ => write!(f, "change user {}", self.user),
+        }
     }
 }
 
@@ -139,6 +155,7 @@ impl Table for GrantTable {
 pub struct Users {
     users: Tracked<UserTable>,
     grants: Tracked<GrantTable>,
+    certificates: Certificates,
 }
 
 impl Users {
@@ -157,6 +174,7 @@ impl Users {
                 user.is_disabled = false;
                 self.grants.insert(name.clone(), grant.clone());
             }
+            Change::RecordCertificate(certificate) => self.certificates.record(name, *certificate, at.now_ms)?,
             Change::Disable => {
                 let user = self.get_or_add(name)?;
                 user.is_disabled = true;
@@ -221,18 +239,22 @@ impl Users {
         self.users.iter()
     }
 
+    pub fn certificates(&self) -> &Certificates {
+        &self.certificates
+    }
+
     /// The share of the users in the state hash; 0 if there are none.
     pub fn digest(&self) -> u64 {
-        self.users.digest().wrapping_add(self.grants.digest())
+        self.users.digest().wrapping_add(self.grants.digest()).wrapping_add(self.certificates.table.digest())
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        let Users { users, grants } = self;
-        users.heap_bytes() + grants.heap_bytes()
+        let Users { users, grants, certificates } = self;
+        users.heap_bytes() + grants.heap_bytes() + certificates.table.heap_bytes()
     }
 
-    pub fn tables(&mut self) -> [&mut dyn Persisted; 2] {
-        [&mut self.users, &mut self.grants]
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 3] {
+        [&mut self.users, &mut self.grants, &mut self.certificates.table]
     }
 }
 

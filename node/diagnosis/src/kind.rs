@@ -54,6 +54,8 @@ pub enum Kind {
     ClockSkew,
     CertificateExpires,
     TokenExpires,
+    CredentialRefused,
+    ForwardsFail,
     ReloadFailed,
     HandlerUnavailable,
     Removed,
@@ -61,6 +63,7 @@ pub enum Kind {
     FrequentElections,
     UnknownOutcomes,
     WritesRefused,
+    NearLimit,
     LimitReached,
     Overloaded,
     SettingsDiffer,
@@ -75,6 +78,7 @@ pub enum Kind {
     WorkerFailing,
     HandlerFailing,
     JobsDiscarded,
+    JobsSnoozed,
     Paused,
     Throttled,
     HeldByKeys,
@@ -237,7 +241,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "certificate_expires",
         severity: Severity::Warning,
         hint: "renew it",
-        advice: "copy new certificates to the node",
+        advice: "renew the certificate, and copy it to where it is used",
     },
     Description {
         kind: Kind::TokenExpires,
@@ -245,6 +249,20 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Warning,
         hint: "create a new token",
         advice: "give the user's programs a new token",
+    },
+    Description {
+        kind: Kind::CredentialRefused,
+        name: "credential_refused",
+        severity: Severity::Critical,
+        hint: "renew it, or stop the client",
+        advice: "give the user's programs a valid token or certificate, or stop them and disable the user; the logs of the nodes have their addresses",
+    },
+    Description {
+        kind: Kind::ForwardsFail,
+        name: "forwards_fail",
+        severity: Severity::Critical,
+        hint: "open its api port",
+        advice: "open its api port to the other nodes, and check its api address",
     },
     Description {
         kind: Kind::ReloadFailed,
@@ -294,6 +312,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Critical,
         hint: "free disk or memory",
         advice: "cancel or purge jobs, delete keys, or add disk space or memory; `raftdeck share list` shows what each user holds",
+    },
+    Description {
+        kind: Kind::NearLimit,
+        name: "near_limit",
+        severity: Severity::Warning,
+        hint: "use less or raise the limit",
+        advice: "reduce the usage, or raise the limit",
     },
     Description {
         kind: Kind::LimitReached,
@@ -349,7 +374,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "no_worker",
         severity: Severity::Critical,
         hint: "start a worker",
-        advice: "start a worker for this handler and queue; `raftdeck workers` lists those that have registered",
+        advice: "start a worker for this handler and queue, or correct the queues of one that runs; `raftdeck workers` lists those that have registered",
     },
     Description {
         kind: Kind::WorkerLost,
@@ -384,14 +409,21 @@ const DESCRIPTIONS: &[Description] = &[
         name: "handler_failing",
         severity: Severity::Critical,
         hint: "fix it, then retry",
-        advice: "read the errors with `raftdeck {errors}`, and fix the cause",
+        advice: "read the errors with `raftdeck {errors}` or, for retries of Celery, in the workers' logs; fix the cause, and retry only the jobs with that error",
     },
     Description {
         kind: Kind::JobsDiscarded,
         name: "jobs_discarded",
         severity: Severity::Critical,
-        hint: "fix it, then retry",
-        advice: "read the errors with `raftdeck {errors}`, and fix the cause",
+        hint: "read the errors",
+        advice: "read the errors with `raftdeck {errors}`; add workers if jobs expire, and set the queue's --max-discarded if this is normal",
+    },
+    Description {
+        kind: Kind::JobsSnoozed,
+        name: "jobs_snoozed",
+        severity: Severity::Warning,
+        hint: "check what they wait for",
+        advice: "check what the handler waits for; if its jobs may wait, run `raftdeck {allow}`",
     },
     Description {
         kind: Kind::Paused,
@@ -446,11 +478,10 @@ impl Kind {
 
     /// The kinds that a node reports. The others follow from the statuses of several nodes.
     pub fn of_nodes() -> impl Iterator<Item = Kind> {
-        const OF_CLUSTER: [Kind; 6] = [
+        const OF_CLUSTER: [Kind; 5] = [
             Kind::NoQuorum,
             Kind::NoLeader,
             Kind::GroupLost,
-            Kind::QuorumAtRisk,
             Kind::Unreachable,
             Kind::Cause(ProblemCause::AwaitsFounder),
         ];
@@ -511,6 +542,26 @@ impl Kind {
         )
     }
 
+    /// Whether it explains why work is late or lost. A queue and handler have one such problem, whose kind may change.
+    pub fn is_of_work(self) -> bool {
+        matches!(
+            self,
+            Kind::NoWorker
+                | Kind::WorkerLost
+                | Kind::JobStuck
+                | Kind::PoisonJob
+                | Kind::WorkerFailing
+                | Kind::HandlerFailing
+                | Kind::JobsDiscarded
+                | Kind::JobsSnoozed
+                | Kind::Paused
+                | Kind::Throttled
+                | Kind::HeldByKeys
+                | Kind::Backlog
+                | Kind::ScheduleFailing
+        )
+    }
+
     /// Whether the transport finds it, and not a rule.
     pub fn is_of_link(self) -> bool {
         self.is_connection_failure() || matches!(self, Kind::Cause(ProblemCause::TooFar | ProblemCause::Unspecified))
@@ -528,8 +579,8 @@ impl Kind {
             Kind::BackupOverdue => 3_000,
             // An election, and the workers' search for the new leader, take less.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
-            // Among many attempts, a few in a row fail by chance.
-            Kind::HandlerFailing | Kind::WorkerFailing => 3_000,
+            // A restart takes less, and so does a burst.
+            Kind::QuorumAtRisk | Kind::NearLimit => 10_000,
             _ => 0,
         }
     }

@@ -12,7 +12,6 @@ const HUNG_FSYNC_MS: u64 = 2_000;
 const SLOW_COMMIT_MS: u64 = 1_000;
 const SLOW_ROUND_TRIP_MS: u64 = 100;
 const CERTIFICATE_DAYS_MIN: u64 = 14;
-const TOKEN_HOURS_MIN: u64 = 7 * 24;
 const HOUR_MS: u64 = 3_600_000;
 
 /// A node keeps crashing if it has so often within an hour, until it has run for so long.
@@ -39,6 +38,8 @@ pub struct NodeSample {
     pub clock_ahead_ms: i64,
     /// `None` if the cluster was never backed up.
     pub backup_age_ms: Option<u64>,
+    /// For how long its metrics have been scraped. A cluster that is monitored should have backups.
+    pub monitored_ms: u64,
     pub certificate_days_left: Option<u64>,
     pub set_aside_bytes: u64,
     /// Why the last reload has failed.
@@ -89,13 +90,6 @@ fn crashing(sample: &NodeSample) -> Option<Problem> {
     }
     let problem = Kind::Crashing.problem(sample.node, format!("has crashed {} times within an hour", recent.len()));
     Some(Problem { since_ms: recent[0].since_ms, last_ms, ..problem })
-}
-
-/// `expires_ms` is the end of the user's longest-lasting token, so that a new token ends the problem.
-pub fn token_expires(user: &str, expires_ms: u64, now_ms: u64) -> Option<Problem> {
-    let hours = expires_ms.checked_sub(now_ms)?.div_ceil(HOUR_MS);
-    let detail = format!("its last token expires within {hours} h");
-    (hours <= TOKEN_HOURS_MIN).then(|| Problem { user: user.to_owned(), ..Kind::TokenExpires.problem(0, detail) })
 }
 
 fn low_disk(sample: &NodeSample) -> Option<Problem> {
@@ -165,9 +159,12 @@ fn unavailable_handlers(sample: &NodeSample) -> impl Iterator<Item = Problem> {
 }
 
 fn backup_overdue(sample: &NodeSample) -> Option<Problem> {
-    let hours = sample.backup_age_ms? / HOUR_MS;
-    (hours >= BACKUP_HOURS_MAX)
-        .then(|| Kind::BackupOverdue.problem(sample.node, format!("the last complete backup is {hours} hours old")))
+    let hours = sample.backup_age_ms.unwrap_or(sample.monitored_ms) / HOUR_MS;
+    let detail = match sample.backup_age_ms {
+        Some(_) => format!("the last complete backup is {hours} hours old"),
+        None => "there is no complete backup".to_owned(),
+    };
+    (hours >= BACKUP_HOURS_MAX).then(|| Kind::BackupOverdue.problem(sample.node, detail))
 }
 
 fn set_aside(sample: &NodeSample) -> Option<Problem> {

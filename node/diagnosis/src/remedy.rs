@@ -10,10 +10,11 @@ use raftdeck_shared::{
 use crate::kind::Kind;
 
 /// The commands that a remedy can be. A node supplies only their names and numbers.
+///
+/// None of them retries jobs. A problem does not tell which of the failed jobs may run again, so its advice leads to the error groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Resume { queue: String },
-    RetryFailed { queue: String, handler: String },
     Terminate { job: u64 },
     Quiet { worker: String },
     Unquiet { worker: String },
@@ -30,7 +31,7 @@ pub enum Command {
 
 impl Command {
     fn of(problem: &Problem, node: &str) -> Option<Command> {
-        let Problem { queue, handler, schedule, worker, user, job, fix_jobs: jobs, fix_period_ms: period_ms, .. } =
+        let Problem { queue, schedule, worker, user, job, fix_jobs: jobs, fix_period_ms: period_ms, .. } =
             problem.clone();
         Some(match (problem.fix(), Kind::of(problem)) {
             (Fix::QuietWorker, _) => Command::Quiet { worker },
@@ -39,8 +40,7 @@ impl Command {
             (Fix::RaiseWaiting, _) => Command::SetWaiting { queue, jobs },
             (Fix::RaiseRate, _) => Command::SetRate { queue, jobs, period_ms },
             (_, Kind::Paused) => Command::Resume { queue },
-            (_, Kind::HandlerFailing | Kind::JobsDiscarded) => Command::RetryFailed { queue, handler },
-            // With a last event, the job has finished, or may be innocent.
+            // A leader of release 0.5.0 reports a last event if the job has finished, or may be innocent.
             (_, Kind::JobStuck | Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
             (_, Kind::ScheduleFailing) => Command::PauseSchedule { schedule },
             (_, Kind::TokenExpires) => Command::CreateToken { user },
@@ -58,12 +58,6 @@ impl Command {
     pub fn words(&self) -> Vec<String> {
         match self {
             Command::Resume { queue } => on(&["resume"], queue),
-            Command::RetryFailed { queue, handler } => [
-                words(&["retry", "--state", "retryable", "--state", "discarded"]),
-                option("--queue", queue),
-                option("--handler", handler),
-            ]
-            .concat(),
             Command::Terminate { job } => on(&["terminate"], &job.to_string()),
             Command::Quiet { worker } => on(&["quiet"], worker),
             Command::Unquiet { worker } => on(&["quiet", "--off"], worker),
@@ -84,7 +78,6 @@ impl Command {
     fn effect(&self) -> &'static str {
         match self {
             Command::Resume { .. } => "lets its jobs start",
-            Command::RetryFailed { .. } => "then runs the jobs again",
             Command::Terminate { .. } => "gives up the job",
             Command::Quiet { .. } => "keeps jobs away from it",
             Command::Unquiet { .. } => "gives the quiet one jobs again",
@@ -128,8 +121,13 @@ impl Remedy {
     pub fn of(problem: &Problem, node: &str) -> Remedy {
         let queue = &problem.queue;
         let of_handler = [option("--queue", queue), option("--handler", &problem.handler)].concat();
-        let advice = Kind::of(problem)
-            .advice()
+        let advice = match Kind::of(problem) {
+            Kind::Backlog if !problem.schedule.is_empty() => {
+                "run the schedule less often; if it may skip runs, run `raftdeck {allow}`"
+            }
+            kind => kind.advice(),
+        };
+        let advice = advice
             .replace("NODE", &for_shell(&words(&[node])))
             .replace("{errors}", &for_shell(&[words(&["errors"]), of_handler].concat()))
             .replace("{allow}", &for_shell(&on(&["limit", "--merge", "--max-wait", "unlimited"], queue)));

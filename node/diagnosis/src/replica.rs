@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_shared::wire::{MB, Problem, ProblemCause};
+use raftdeck_shared::wire::{MB, Problem};
 
 use crate::Kind;
 
@@ -10,9 +10,6 @@ const SILENT_MS: u64 = 3_000;
 
 /// A follower is behind if it lacks what was committed so long ago. A number of entries would depend on the load.
 const LAG_MS: u64 = 10_000;
-
-/// The threshold of the alert rule.
-const MEMORY_PERCENT: u64 = 80;
 
 const ELECTIONS_MAX: usize = 4;
 const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
@@ -39,7 +36,11 @@ pub struct ReplicaSample {
     /// Only a leader has the remaining fields.
     pub followers: Vec<FollowerSample>,
     pub commit_stalled_ms: Option<u64>,
-    pub memory: Option<MemorySample>,
+    pub voters: Vec<u64>,
+    /// The followers that answer, but store nothing.
+    pub stalled: Vec<u64>,
+    /// The member with the smallest memory, if that is full.
+    pub refuses_for_memory_of: Option<u64>,
     /// A node that is low on disk space, if no majority has room.
     pub refuses_for_disk_of: Option<u64>,
     /// Why no key can be added.
@@ -54,14 +55,6 @@ pub struct FollowerSample {
     /// It is receiving a snapshot, and makes progress.
     pub is_loading_snapshot: bool,
     pub differs_at: Option<u64>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct MemorySample {
-    /// The member with the smallest limit.
-    pub node: u64,
-    pub percent: u64,
-    pub description: String,
 }
 
 #[derive(Debug)]
@@ -84,8 +77,16 @@ impl ReplicaHistory {
     /// Adds a sample, and applies the rules to it.
     pub fn problems(&mut self, sample: &ReplicaSample) -> Vec<Problem> {
         self.add(sample);
-        let rules =
-            [commits_stalled, cut_off, lost_data, corrupt, no_room_for_snapshot, memory, writes_refused, full_store];
+        let rules = [
+            commits_stalled,
+            cut_off,
+            lost_data,
+            corrupt,
+            no_room_for_snapshot,
+            quorum_at_risk,
+            writes_refused,
+            full_store,
+        ];
         let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
         problems.extend(self.frequent_elections(sample));
         for follower in &sample.followers {
@@ -166,18 +167,22 @@ fn no_room_for_snapshot(sample: &ReplicaSample) -> Option<Problem> {
     Some(Kind::LowDisk.problem(sample.node, format!("no disk space for a snapshot of {mb} MB")))
 }
 
-fn memory(sample: &ReplicaSample) -> Option<Problem> {
-    let memory = sample.memory.as_ref()?;
-    (memory.percent >= MEMORY_PERCENT)
-        .then(|| Kind::Cause(ProblemCause::Memory).problem(memory.node, &memory.description))
+fn quorum_at_risk(sample: &ReplicaSample) -> Option<Problem> {
+    let is_missing = |follower: &&FollowerSample| {
+        sample.voters.contains(&follower.node)
+            && (follower.silent_ms >= SILENT_MS || sample.stalled.contains(&follower.node))
+    };
+    let missing = Vec::from_iter(sample.followers.iter().filter(is_missing));
+    let first = missing.first()?;
+    let is_bare_majority = sample.voters.len() - missing.len() == sample.voters.len() / 2 + 1;
+    is_bare_majority.then(|| Kind::QuorumAtRisk.problem(first.node, "one more failure loses the quorum"))
 }
 
 fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {
     if let Some(node) = sample.refuses_for_disk_of {
         return Some(Kind::WritesRefused.problem(node, "writes are refused: no majority has disk space"));
     }
-    let memory = sample.memory.as_ref()?;
-    (memory.percent >= 100).then(|| out_of_memory(memory.node))
+    sample.refuses_for_memory_of.map(out_of_memory)
 }
 
 fn full_store(sample: &ReplicaSample) -> Option<Problem> {

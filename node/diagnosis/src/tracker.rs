@@ -9,31 +9,33 @@ use crate::kind::{Kind, Severity};
 /// A problem from before a restart continues if the rules find it again within this time.
 const DORMANT_MS: u64 = 30_000;
 
+/// The cause of a problem changes once the rules have found another one for this long.
+const NEW_CAUSE_MS: u64 = 10_000;
+
 /// What makes two problems the same, whatever their texts say.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
-    kind: Kind,
+    /// `None` for late or lost work, where the kind is only the explanation.
+    kind: Option<Kind>,
     node: u64,
     group: u64,
     queue: String,
     handler: String,
-    schedule: String,
-    worker: String,
     user: String,
+    resource: String,
 }
 
 impl Identity {
     pub fn of(problem: &Problem) -> Identity {
         let kind = Kind::of(problem);
         Identity {
-            kind,
+            kind: (!kind.is_of_work()).then_some(kind),
             node: if Tracker::is_of_group(problem) { 0 } else { problem.node },
             group: problem.group,
             queue: problem.queue.clone(),
             handler: problem.handler.clone(),
-            schedule: problem.schedule.clone(),
-            worker: if kind == Kind::WorkerFailing { problem.worker.clone() } else { String::new() },
             user: problem.user.clone(),
+            resource: problem.resource.clone(),
         }
     }
 }
@@ -57,6 +59,8 @@ enum Stage {
 struct Tracked {
     problem: Problem,
     stage: Stage,
+    /// When the rules last found the cause that it states.
+    confirmed_ms: u64,
 }
 
 impl Tracked {
@@ -85,7 +89,7 @@ pub struct Tracker(BTreeMap<Identity, Tracked>);
 impl Tracker {
     /// Whether a problem is one of replicated data, so that it is the same whichever node leads.
     pub fn is_of_group(problem: &Problem) -> bool {
-        !problem.queue.is_empty() || !problem.user.is_empty()
+        !problem.queue.is_empty()
     }
 
     /// Takes a record of an earlier run. They must come in their order.
@@ -96,7 +100,7 @@ impl Tracker {
         } else {
             let stage =
                 if Tracker::is_of_group(problem) { Stage::Copied } else { Stage::Dormant { restored_ms: now_ms } };
-            self.0.insert(Identity::of(problem), Tracked { problem: problem.clone(), stage });
+            self.0.insert(Identity::of(problem), Tracked { problem: problem.clone(), stage, confirmed_ms: now_ms });
         }
     }
 
@@ -104,9 +108,16 @@ impl Tracker {
     pub fn update(&mut self, found: Vec<Problem>, copied: Vec<Problem>, now_ms: u64) -> Vec<JournalRecord> {
         let mut before = std::mem::take(&mut self.0);
         let mut records = Vec::new();
-        let found =
-            found.into_iter().map(|problem| Tracked { problem, stage: Stage::Pending { first_seen_ms: now_ms } });
-        for mut new in found.chain(copied.into_iter().map(|problem| Tracked { problem, stage: Stage::Copied })) {
+        let found = found.into_iter().map(|problem| Tracked {
+            problem,
+            stage: Stage::Pending { first_seen_ms: now_ms },
+            confirmed_ms: now_ms,
+        });
+        for mut new in found.chain(copied.into_iter().filter(Tracker::is_of_group).map(|problem| Tracked {
+            problem,
+            stage: Stage::Copied,
+            confirmed_ms: now_ms,
+        })) {
             let identity = Identity::of(&new.problem);
             if self.0.contains_key(&identity) {
                 continue;
@@ -163,6 +174,13 @@ fn advance(new: &mut Tracked, known: Option<&Tracked>, now_ms: u64) {
     if let Some(known) = known {
         new.problem.since_ms = known.problem.since_ms;
         new.stage = if known.is_in_journal() { Stage::Reported } else { known.stage };
+        // Two causes may take turns. An alert would begin again with each change.
+        let is_other_cause = known.stage == Stage::Reported && known.problem.kind != new.problem.kind;
+        if is_other_cause && now_ms.abs_diff(known.confirmed_ms) < NEW_CAUSE_MS {
+            new.problem =
+                Problem { critical: new.problem.critical, last_ms: new.problem.last_ms, ..known.problem.clone() };
+            new.confirmed_ms = known.confirmed_ms;
+        }
     } else if new.problem.since_ms == 0 {
         new.problem.since_ms = now_ms;
     }

@@ -5,7 +5,7 @@ use std::{
     fmt,
 };
 
-use raftdeck_jobs::{HistoryKind, Job, JobId, JobState, Jobs, Name, Presence, Rate};
+use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, Jobs, Name, Presence, Rate};
 use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 
@@ -49,11 +49,28 @@ pub(crate) struct Demand<'a> {
     pub(crate) priority: u8,
 }
 
+impl<'a> Demand<'a> {
+    pub(crate) fn of(backlog: Backlog<'a>, labels: &'a [&'a str]) -> Demand<'a> {
+        Demand { queue: backlog.queue, handler: backlog.handler(), labels, priority: backlog.priority }
+    }
+}
+
+/// How the workers of some jobs have left, if they did so cleanly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Leave {
+    /// They had served for long, so others should take over, as in a deploy.
+    Stopped,
+    /// They came for a backlog, and stayed only briefly.
+    UntilNextBatch,
+}
+
 /// The workers inside the nodes. They need not register, so only the cluster file tells what they run.
 #[derive(Clone, Debug, Default)]
 pub struct Executors {
     pub names: Vec<String>,
     pub handlers: BTreeSet<String>,
+    /// Those that this node cannot run, each with the reason.
+    pub unavailable: BTreeMap<String, String>,
 }
 
 /// What keeps the available jobs of a queue and a handler from starting.
@@ -65,8 +82,10 @@ pub enum Obstacle {
     /// The handler with its labels, and a worker that has run it or has registered for it.
     NoWorker {
         wanted: String,
-        absent: Option<Name>,
+        absent: Option<(Name, Presence)>,
     },
+    /// Why the nodes cannot run the handler.
+    Unavailable(String),
     QuietWorker(Name),
     /// A worker of the handler, which serves other queues.
     OtherQueues(Name),
@@ -74,6 +93,12 @@ pub enum Obstacle {
     BusyWorkers {
         with: Option<Name>,
     },
+}
+
+impl Obstacle {
+    pub(crate) fn lets_nothing_start(&self) -> bool {
+        !matches!(self, Obstacle::RunningLimit(_) | Obstacle::RateLimit(_) | Obstacle::BusyWorkers { .. })
+    }
 }
 
 impl fmt::Display for Obstacle {
@@ -85,7 +110,11 @@ impl fmt::Display for Obstacle {
                 write!(f, "throttled by the rate limit of {} in {} s", rate.jobs, rate.period_ms as f64 / 1000.0)
             }
             Obstacle::NoWorker { wanted, absent: None } => write!(f, "no worker for {wanted}"),
-            Obstacle::NoWorker { wanted, absent: Some(worker) } => {
+            Obstacle::Unavailable(why) => write!(f, "its handler cannot run: {why}"),
+            Obstacle::NoWorker { wanted, absent: Some((worker, Presence::Left)) } => {
+                write!(f, "no worker for {wanted} since {worker} has stopped")
+            }
+            Obstacle::NoWorker { wanted, absent: Some((worker, _)) } => {
                 write!(f, "no worker for {wanted}; {worker} is not claiming")
             }
             Obstacle::QuietWorker(worker) => write!(f, "no worker takes jobs: {worker} was set quiet"),
@@ -114,6 +143,7 @@ impl Inspection<'_> {
             JobState::Scheduled if job.history.last().is_some_and(|event| event.what == HistoryKind::Snoozed) => {
                 "a worker has postponed it; its log may say why".to_owned()
             }
+            JobState::Scheduled if job.setback().is_some() => "it is a retry, and its delay has not ended".to_owned(),
             JobState::Scheduled => "its start time has not come".to_owned(),
             JobState::Retryable => format!("attempt {} has failed, and the backoff has not ended", job.attempt),
             JobState::Suspended => "it is suspended until `raftdeck unsuspend`".to_owned(),
@@ -164,7 +194,9 @@ impl Inspection<'_> {
         let is_stalled = !is_flowing && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
         match self.lack_of_workers(demand, last_start.map(|start| start.worker.as_str())) {
             Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers { with: None },
-            Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) if self.runs_one(demand) => {
+            Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) | Obstacle::Unavailable(_)
+                if self.runs_one(demand) =>
+            {
                 Obstacle::BusyWorkers { with: None }
             }
             obstacle => obstacle,
@@ -180,12 +212,12 @@ impl Inspection<'_> {
         }
     }
 
-    pub(crate) fn last_start_ms(&self, queue: &str, handler: &str) -> Option<u64> {
-        Some(self.jobs.activity(queue, handler)?.last_start.as_ref()?.at_ms)
+    pub(crate) fn age_ms(&self, since_ms: u64) -> u64 {
+        self.now_ms.saturating_sub(since_ms)
     }
 
-    /// Whether the workers of such jobs have left cleanly, as those of a batch do, so that one can be expected to come again.
-    pub(crate) fn is_worker_expected(&self, demand: Demand<'_>, waits_since_ms: u64) -> bool {
+    /// Returns `None` if the workers of such jobs were lost, or have never come.
+    pub(crate) fn leave(&self, demand: Demand<'_>, waits_since_ms: u64) -> Option<Leave> {
         let Demand { queue, handler, labels, .. } = demand;
         let activity = self.jobs.activity(queue, handler);
         let Some((activity, start)) = activity.and_then(|activity| Some((activity, activity.last_start.as_ref()?)))
@@ -195,20 +227,23 @@ impl Inspection<'_> {
                 self.jobs.workers().filter(|(_, worker, _)| worker.handlers.iter().any(|own| own == handler));
             let was_served = self.jobs.queue_counts(queue).get(JobState::Completed) > 0
                 && (self.jobs.has_handler(handler) || !self.jobs.has_activity(queue));
-            return was_served && labels.is_empty() && registered.all(|(_, worker, _)| worker.stopping);
+            let have_left = was_served && labels.is_empty() && registered.all(|(_, worker, _)| worker.stopping);
+            return have_left.then_some(Leave::UntilNextBatch);
         };
-        let has_lost_job = activity.last_loss.as_ref().is_some_and(|loss| loss.at_ms >= start.at_ms);
+        let has_lost_job = activity.losses.workers.as_ref().is_some_and(|lost| lost.last_ms >= start.at_ms);
         if has_lost_job || (!labels.is_empty() && !activity.last_start_needed_labels) {
-            return false;
+            return None;
         }
+        let served_ms = start.at_ms.saturating_sub(activity.last_return_ms);
+        let came_for_backlog = served_ms < IDLE_MS.max(activity.last_absence_ms);
         match self.jobs.presence_of(&start.worker) {
-            Presence::Left => true,
-            Presence::Registered => false,
+            Presence::Left if came_for_backlog => Some(Leave::UntilNextBatch),
+            Presence::Left => Some(Leave::Stopped),
             // Such a worker cannot say that it leaves. It has, if it came for a backlog and took all of it.
-            Presence::Unregistered => {
-                waits_since_ms >= activity.last_end_ms
-                    && start.at_ms.saturating_sub(activity.last_late_start_ms) < IDLE_MS
+            Presence::Unregistered if came_for_backlog && waits_since_ms >= activity.last_end_ms => {
+                Some(Leave::UntilNextBatch)
             }
+            Presence::Registered | Presence::Unregistered => None,
         }
     }
 
@@ -230,10 +265,12 @@ impl Inspection<'_> {
     fn lack_of_workers(&self, demand: Demand<'_>, last_worker: Option<&str>) -> Obstacle {
         let Demand { handler, labels, priority, .. } = demand;
         let lately_ms = self.now_ms.saturating_sub(IDLE_MS);
+        // If another node can run the handler, it is the last worker.
+        let unavailable = self.executors.unavailable.get(handler);
         let mut unregistered = Vec::new();
         if labels.is_empty() {
             unregistered.extend(last_worker);
-            if self.executors.handlers.contains(handler) {
+            if self.executors.handlers.contains(handler) && unavailable.is_none() {
                 unregistered.extend(self.executors.names.iter().map(String::as_str));
             }
         }
@@ -243,7 +280,7 @@ impl Inspection<'_> {
         });
         // The capacity of a label, or of an executor for a handler, also lets newer jobs pass.
         let is_executor = |name: &str| self.executors.names.iter().any(|executor| executor == name);
-        let mut absent = None;
+        let mut absent: Option<(&str, Presence)> = None;
         let mut quiet = None;
         let mut elsewhere = None;
         for name in unregistered.into_iter().chain(registered.map(|(name, ..)| name)) {
@@ -256,8 +293,9 @@ impl Inspection<'_> {
                 let work = last_work(self.jobs, name).max(self.elsewhere.get(name).cloned().unwrap_or_default());
                 let is_other = work.started_ms > lately_ms && work.queue != demand.queue;
                 return Obstacle::BusyWorkers { with: is_other.then_some(work.queue) };
-            } else {
-                absent.get_or_insert(name);
+            } else if absent.is_none_or(|(_, presence)| presence == Presence::Left) {
+                // One that runs and does not claim tells more than the one that it has replaced.
+                absent = Some((name, self.jobs.presence_of(name)));
             }
         }
         if let Some(name) = quiet {
@@ -266,8 +304,11 @@ impl Inspection<'_> {
         if let Some(name) = elsewhere {
             return Obstacle::OtherQueues(name.into());
         }
+        if let Some(why) = unavailable {
+            return Obstacle::Unavailable(why.clone());
+        }
         let wanted =
             if labels.is_empty() { handler.to_owned() } else { format!("{handler} with {}", labels.join(", ")) };
-        Obstacle::NoWorker { wanted, absent: absent.map(Name::from) }
+        Obstacle::NoWorker { wanted, absent: absent.map(|(name, presence)| (name.into(), presence)) }
     }
 }

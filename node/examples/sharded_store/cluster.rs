@@ -46,7 +46,8 @@ impl Cluster {
             .await?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
         let file = ClusterFile::load(&self.dir.join("cluster.toml"))?;
-        let keys = Keys::new(&Credentials::None, file.nodes.iter().map(|node| node.api.to_string()))?;
+        let keys =
+            Credentials::None.for_cluster(&file.cluster_id).keys(file.nodes.iter().map(|node| node.api.to_string()))?;
         *self.groups.lock().unwrap() = GroupId::all(file.groups.count).map(|group| keys.in_group(group)).collect();
         Ok(serde_json::from_slice(&output.stdout)?)
     }

@@ -148,6 +148,7 @@ impl NewJob {
             suspended: self.suspended.unwrap_or(false),
             fence: self.fence.map(|Fence { lock, token }| Box::new(wire::Fence { lock, token })),
             allow_unknown_handler: self.allow_unknown_handler.unwrap_or(false),
+            retry_of: 0,
         })
     }
 }

@@ -179,7 +179,8 @@ async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
 async fn change(call: &Call, change: Change) -> Result<ScheduleChanged, Error> {
     let repeated =
         if matches!(change, Change::Pause(_) | Change::Resume(_)) { Repeated::IsHarmless } else { Repeated::DoesMore };
-    let request = wire::ChangeScheduleRequest { name: call.subject.clone(), change: Some(change), session: None };
+    let request =
+        wire::ChangeScheduleRequest { name: call.subject.clone(), change: Some(change), ..Default::default() };
     Ok(call.execute(request, repeated).await?.into())
 }
 

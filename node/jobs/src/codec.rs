@@ -72,6 +72,7 @@ pub enum Logged<'a> {
 pub enum Field<'a> {
     TrimExpiries(Cow<'a, [Expiry]>),
     MaxWait(u64),
+    MaxDiscarded(u32),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -83,7 +84,10 @@ impl<'a> Field<'a> {
     fn all_of(op: &'a Op) -> Vec<Field<'a>> {
         match op {
             Op::Trim(trim) if !trim.expiries.is_empty() => vec![Field::TrimExpiries(Borrowed(&trim.expiries))],
-            Op::SetLimits(set) => Vec::from_iter(set.limits.max_wait_ms.map(Field::MaxWait)),
+            Op::SetLimits(set) => {
+                let max_wait = set.limits.max_wait_ms.map(Field::MaxWait);
+                max_wait.into_iter().chain(set.limits.max_discarded_ppm.map(Field::MaxDiscarded)).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -98,6 +102,10 @@ impl<'a> Field<'a> {
                 let Op::SetLimits(set) = op else { return Err(MisplacedField) };
                 set.limits.max_wait_ms = Some(ms);
             }
+            Field::MaxDiscarded(ppm) => {
+                let Op::SetLimits(set) = op else { return Err(MisplacedField) };
+                set.limits.max_discarded_ppm = Some(ppm);
+            }
         }
         Ok(())
     }
@@ -106,6 +114,7 @@ impl<'a> Field<'a> {
         match self {
             Field::TrimExpiries(_) => Feature::LoggedRetention,
             Field::MaxWait(_) => Feature::MaxWait,
+            Field::MaxDiscarded(_) => Feature::MaxDiscarded,
         }
     }
 }
@@ -127,7 +136,20 @@ impl<'a> Logged<'a> {
             Logged::ClaimInTurn(claim) => Logged::Claim(claim),
             logged => logged,
         };
-        logged.with_new_fields(op)
+        logged.without_retry_links().with_new_fields(op)
+    }
+
+    /// A leader leaves these out while a member is older, and the same call may come again after its upgrade.
+    fn without_retry_links(self) -> Logged<'a> {
+        let is_link = |option: &JobOption| matches!(option, JobOption::RetryOf(_));
+        match self {
+            Logged::SubmitWith(mut jobs) if jobs.iter().flat_map(|(_, options)| options).any(is_link) => {
+                jobs.to_mut().iter_mut().for_each(|(_, options)| options.retain(|option| !is_link(option)));
+                let are_plain = jobs.iter().all(|(_, options)| options.is_empty());
+                if are_plain { Logged::Submit(PlainJobs(jobs)) } else { Logged::SubmitWith(jobs) }
+            }
+            logged => logged,
+        }
     }
 
     fn with_new_fields(self, op: &'a Op) -> Logged<'a> {
@@ -271,6 +293,11 @@ impl<'a> Logged<'a> {
 impl Op {
     /// Leaves out what an older member cannot read, where the operation then works as it did in that member's release.
     pub fn downgrade(&mut self, is_usable: impl Fn(Feature) -> bool) {
+        if let Op::Submit(submit) = self {
+            for (_, options) in &mut submit.jobs {
+                options.retain(|option| !matches!(option, JobOption::RetryOf(_)) || is_usable(Feature::RetryOf));
+            }
+        }
         match self {
             Op::Claim(claim) => claim.round_robin = claim.round_robin && is_usable(Feature::RoundRobin),
             Op::Submit(Submit { jobs, read: read @ Some(Readings { lock: None, .. }) })

@@ -38,6 +38,8 @@ pub const HANDLER_TTL_MS: u64 = 30 * DAY_MS;
 pub const FINISHED_BATCHES_MAX: usize = 100_000;
 /// Most schedules.
 pub const SCHEDULES_MAX: usize = 10_000;
+/// A share of jobs is given in parts per million.
+pub const WHOLE_PPM: u32 = 1_000_000;
 /// Most queues with limits.
 pub const LIMITED_QUEUES_MAX: usize = 10_000;
 /// How late a schedule may fire before the time counts as missed. Electing a leader takes less.

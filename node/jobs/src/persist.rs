@@ -178,7 +178,7 @@ impl Jobs {
     /// Deletes finished jobs, also those that only the state database has. They stay in the counts and in the state
     /// hash, and the answers to repeated calls do not change.
     pub fn delete_finished(&mut self, which: FinishedJobs, at: At) {
-        self.statistics.dismiss_all(&which, |id| self.live.contains_key(&id));
+        self.statistics.dismiss_all(&which);
         // Jobs that finish from now on stay, whenever this is written.
         self.deleted.push(FinishedJobs { before_ms: which.before_ms.min(at.now_ms), ..which });
         self.note_deletion(at);
@@ -321,6 +321,7 @@ impl Jobs {
             }
             let digest = found.add(&job);
             self.index(&job);
+            self.setbacks.insert(&job, None);
             if self.live.warm_bytes() < RESTORED_WARM_BYTES {
                 self.live.insert(Arc::new(job), digest);
             } else {

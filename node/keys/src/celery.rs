@@ -24,6 +24,13 @@ pub struct CeleryUse {
 }
 
 impl CeleryUse {
+    /// The part of a quota that results may take.
+    #[must_use]
+    pub fn for_results(self) -> CeleryUse {
+        let part = |quota: u64| quota - quota / RESERVE_SHARE;
+        CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(self.memory_bytes) }
+    }
+
     fn of(change: &KeyValue) -> CeleryUse {
         if change.is_deleted() || !is_counted(&change.key) {
             return CeleryUse::default();
@@ -49,8 +56,8 @@ impl Keys {
     /// Why an operation that [adds to Celery's keys](Op::adds_to_celery) is refused with this quota, if it is.
     pub fn celery_refusal(&self, op: &Op, quota: CeleryUse) -> Option<String> {
         let has_result = op.has_put(&|put| put.value.first().is_some_and(|mark| *mark != NOTICE));
-        let check = |what: &str, used: u64, quota: u64| {
-            let limit = if has_result { quota - quota / RESERVE_SHARE } else { quota };
+        let quota = if has_result { quota.for_results() } else { quota };
+        let check = |what: &str, used: u64, limit: u64| {
             (used >= limit)
                 .then(|| format!("Celery's results take {used} bytes of {what}, the limit is {limit} (celery_percent)"))
         };

@@ -77,6 +77,14 @@ pub enum Feature {
     PayloadPieces,
     /// A schedule records that its last job has a replaced definition, and the next run supersedes that job.
     SupersededJobs,
+    /// Group 1 records the client certificates that were issued or presented.
+    CertificateRecords,
+    /// Group 1 records the files that differ when its members change, so that the change alters no setting.
+    RecordedFiles,
+    /// A queue says which share of its jobs may be discarded.
+    MaxDiscarded,
+    /// A job names the one of which it is a retry.
+    RetryOf,
 }
 
 impl Feature {
@@ -102,7 +110,11 @@ impl Feature {
             | Feature::Predictions
             | Feature::MaxWait
             | Feature::PayloadPieces => LogFormat(6),
-            Feature::SupersededJobs => LogFormat(7),
+            Feature::SupersededJobs
+            | Feature::CertificateRecords
+            | Feature::RecordedFiles
+            | Feature::MaxDiscarded
+            | Feature::RetryOf => LogFormat(7),
         }
     }
 }

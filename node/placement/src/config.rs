@@ -1,6 +1,9 @@
 //! What administrators have set for the whole cluster: its settings, and the addresses of members. Only group 1 has them.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use raftdeck_raft::NodeId;
 use serde::{Deserialize, Serialize};
@@ -34,6 +37,23 @@ impl raftdeck_machine::Table for AgreedSettings {
     const NAME: &'static str = "agreed_settings";
     type Key = u64;
     type Value = AgreedSettings;
+}
+
+/// The cluster files as of the last change of members. Their values are no edits, so they start no change of a setting.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedFiles {
+    pub voters: BTreeSet<NodeId>,
+    pub members: BTreeSet<NodeId>,
+    /// The members that have not reported their files since the change.
+    pub unseen: BTreeSet<NodeId>,
+    /// The files that differ from the log, as TOML. A setting that was edited since has the value of the log here.
+    pub unedited: BTreeMap<NodeId, String>,
+}
+
+impl raftdeck_machine::Table for RecordedFiles {
+    const NAME: &'static str = "recorded_files";
+    type Key = u64;
+    type Value = RecordedFiles;
 }
 
 /// The position of a variant is its number in the log.

@@ -21,18 +21,20 @@ mod min_cost_flow;
 mod observed;
 mod reconciler;
 mod restart;
+mod roll_call;
 mod service;
 mod survey;
 mod table;
 
 pub use self::{
     compare::{Change, Comparison, Load, compare, compare_running},
-    config::{AgreedSettings, ConfigChange, StoredConfig},
+    config::{AgreedSettings, ConfigChange, RecordedFiles, StoredConfig},
     controller::plan,
     lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery},
     observed::{Observed, Report},
     reconciler::{Reconciler, Step, report},
     restart::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart},
+    roll_call::{Blocker, GroupMembers, NoMajority, RollCall, check_majority},
     service::{Op, Placement},
     survey::{Survey, Timeouts},
     table::{Epoch, Group, Move, Node, Order, Refusal, State, Table, Zone},

@@ -6,7 +6,10 @@ use raftdeck_machine::{Feature, Persisted, Tracked};
 use raftdeck_raft::{GroupId, Membership, NodeId, Origin, StorageId};
 use serde::{Deserialize, Serialize};
 
-use crate::{AgreedSettings, ConfigChange, Group, Lineage, Order, Recovery, Refusal, State, StoredConfig, Table, Zone};
+use crate::{
+    AgreedSettings, ConfigChange, Group, Lineage, Order, RecordedFiles, Recovery, Refusal, State, StoredConfig, Table,
+    Zone,
+};
 
 /// An operation in the log. New ones are added at the end: the position of a variant is its number there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +48,7 @@ pub enum Op {
     Configure(ConfigChange),
     /// Records [`AgreedSettings`], as TOML.
     Agree(String),
+    RecordFiles(RecordedFiles),
 }
 
 impl Op {
@@ -53,6 +57,7 @@ impl Op {
         match self {
             Op::Configure(_) => Feature::StoredConfig.since().0,
             Op::Agree(_) => Feature::LoggedRetention.since().0,
+            Op::RecordFiles(_) => Feature::RecordedFiles.since().0,
             Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_) => 4,
             _ => 3,
         }
@@ -66,6 +71,7 @@ pub struct Placement {
     origins: Tracked<Origins>,
     config: Tracked<StoredConfig>,
     agreed: Tracked<AgreedSettings>,
+    files: Tracked<RecordedFiles>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -116,6 +122,15 @@ impl Placement {
     pub fn agreed(&self) -> &AgreedSettings {
         static NONE: AgreedSettings = AgreedSettings { version: 0, settings: String::new() };
         self.agreed.get(&KEY).unwrap_or(&NONE)
+    }
+
+    pub fn recorded_files(&self) -> Option<&RecordedFiles> {
+        self.files.get(&KEY)
+    }
+
+    /// False if settings were agreed, but the log cannot record files yet: a change of members could then change them.
+    pub fn keeps_settings(&self) -> bool {
+        self.recorded_files().is_some() || self.config().version > 0 || self.agreed().version == 0
     }
 
     pub fn lineage(&self) -> &Lineage {
@@ -177,9 +192,14 @@ impl Placement {
                 }
                 return Ok(());
             }
+            Op::RecordFiles(files) => {
+                self.files.insert(KEY, files);
+                return Ok(());
+            }
             Op::Configure(change) => {
                 if change == ConfigChange::ForgetAll {
                     self.agreed.remove(&KEY);
+                    self.files.remove(&KEY);
                 }
                 let mut config = self.config().clone();
                 config.apply(change);
@@ -210,13 +230,17 @@ impl Placement {
         self.origins.get_mut(&KEY).expect("it exists now")
     }
 
-    pub fn persisted(&mut self) -> [&mut dyn Persisted; 4] {
-        [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed]
+    pub fn persisted(&mut self) -> [&mut dyn Persisted; 5] {
+        [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed, &mut self.files]
     }
 
     /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
     pub fn digest(&self) -> u64 {
-        self.stored.digest().wrapping_add(self.config.digest()).wrapping_add(self.agreed.digest())
+        self.stored
+            .digest()
+            .wrapping_add(self.config.digest())
+            .wrapping_add(self.agreed.digest())
+            .wrapping_add(self.files.digest())
     }
 }
 
@@ -238,6 +262,7 @@ impl fmt::Display for Op {
             Op::MoveLeader { group, to } => write!(f, "let {to} lead group {}", group.0),
             Op::Configure(change) => write!(f, "{change}"),
             Op::Agree(_) => f.write_str("take the settings of the files"),
+            Op::RecordFiles(_) => f.write_str("record the files of the members"),
             Op::Clear => f.write_str("clear the placement"),
             Op::Resume(_) => f.write_str("record the generations"),
             Op::Found(_) => f.write_str("record the origin"),

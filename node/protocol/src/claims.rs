@@ -146,7 +146,7 @@ impl<'a, H: Host> Claiming<'a, H> {
     /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
     async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, Status> {
         match self.host.claim(group, self.caller, &self.claim).await {
-            Err(PeerError::NotDone(_) | PeerError::NoRoom(_)) => {
+            Err(PeerError::Retryable(_) | PeerError::NoRoom(_)) => {
                 self.host.sleep(SILENT_MAX).await;
                 Ok(ClaimReply::default())
             }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Lookup, Selection};
+use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::dependents;
 use raftdeck_shared::{
@@ -38,6 +39,7 @@ pub struct AwaitedAs(Vec<JobId>);
 
 impl PeerRequest for AwaitedAs {
     const KIND: Kind = Kind::AwaitedAs;
+    const SINCE: LogFormat = LogFormat(6);
 
     type Reply = Vec<Condition>;
 
@@ -65,6 +67,7 @@ pub struct Dependents {
 
 impl PeerRequest for FindDependents {
     const KIND: Kind = Kind::Dependents;
+    const SINCE: LogFormat = LogFormat(6);
 
     type Reply = Dependents;
 

@@ -7,8 +7,8 @@ use tonic::{Code, Status};
 /// Each kind has the status that a client gets for it.
 #[derive(Clone, Debug)]
 pub enum PeerError {
-    /// Another attempt may succeed.
-    NotDone(Status),
+    /// Another attempt may succeed. A request that may be repeated also ends so after a timeout, when it may have been done.
+    Retryable(Status),
     /// It was not done, and may be when there is room.
     NoRoom(Status),
     /// It may have been done.
@@ -21,7 +21,7 @@ pub enum PeerError {
 impl From<Status> for PeerError {
     fn from(status: Status) -> PeerError {
         match status.code() {
-            _ if is_not_done(&status) => PeerError::NotDone(status),
+            _ if is_not_done(&status) => PeerError::Retryable(status),
             _ if is_unknown(&status) => PeerError::Unknown(status),
             Code::ResourceExhausted => PeerError::NoRoom(status),
             Code::Unimplemented => PeerError::OlderPeer(status),
@@ -32,8 +32,8 @@ impl From<Status> for PeerError {
 
 impl From<PeerError> for Status {
     fn from(error: PeerError) -> Status {
-        use PeerError::{NoRoom, NotDone, OlderPeer, Refused, Unknown};
-        let (NotDone(status) | NoRoom(status) | Unknown(status) | Refused(status) | OlderPeer(status)) = error;
+        use PeerError::{NoRoom, OlderPeer, Refused, Retryable, Unknown};
+        let (Retryable(status) | NoRoom(status) | Unknown(status) | Refused(status) | OlderPeer(status)) = error;
         status
     }
 }

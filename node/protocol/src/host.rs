@@ -8,6 +8,7 @@ use futures_util::{
 };
 use raftdeck_access::audit::Outcome;
 use raftdeck_jobs::{JobId, Name};
+use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{client::Revived, query::Query, wire};
@@ -114,6 +115,8 @@ pub trait Caller: Clone + Send + Sync + 'static {
 /// A request to the leader of a group. It may be repeated. The encodings of a released request and of its reply never change.
 pub trait PeerRequest: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     const KIND: Kind;
+    /// The log format of the first release that answers it.
+    const SINCE: LogFormat;
 
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 
@@ -122,7 +125,7 @@ pub trait PeerRequest: Clone + Serialize + DeserializeOwned + Send + Sync + 'sta
 }
 
 /// New kinds are added at the end: the place of one is its number between nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     Parents,
     Lock,
@@ -172,12 +175,14 @@ pub async fn at_leader<H: Host, T, There: Pending<T, PeerError>>(
     there: impl FnOnce(Duration) -> There,
 ) -> Result<T, PeerError> {
     let end = host.now() + time;
-    let own = if host.group(group)?.leads() { timeout(host, time, here).await } else { None };
-    let answer = match own.filter(|answer| !answer.as_ref().is_err_and(is_not_done)) {
-        Some(answer) => answer.map_err(PeerError::from),
-        None => there(end.saturating_sub(host.now())).await,
+    let local_result = if host.group(group)?.leads() { timeout(host, time, here).await } else { None };
+    let answer = match local_result {
+        Some(Ok(reply)) => Ok(reply),
+        Some(Err(status)) if !is_not_done(&status) => Err(PeerError::from(status)),
+        // This node does not lead, or its leadership has ended before the request ran.
+        Some(Err(_)) | None => there(end.saturating_sub(host.now())).await,
     };
-    host.volatile_state().set_silent(group, matches!(answer, Err(PeerError::NotDone(_))), host.now());
+    host.volatile_state().set_silent(group, matches!(answer, Err(PeerError::Retryable(_))), host.now());
     answer
 }
 

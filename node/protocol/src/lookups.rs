@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use raftdeck_jobs::{JobId, LockReading, Lookup, Name, Parents, Readings, Resume, Retry, Submit};
+use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,7 @@ pub struct ReadParents(pub Vec<JobId>);
 
 impl PeerRequest for ReadParents {
     const KIND: Kind = Kind::Parents;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Parents;
 
@@ -37,6 +39,7 @@ pub struct ReadLock {
 
 impl PeerRequest for ReadLock {
     const KIND: Kind = Kind::Lock;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Option<i64>;
 

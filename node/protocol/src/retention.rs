@@ -3,7 +3,7 @@
 
 use futures_util::future::join_all;
 use raftdeck_jobs::{Expiry, Kept, Op, Trim};
-use raftdeck_machine::Feature;
+use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::general_queues;
 use raftdeck_shared::{
@@ -23,6 +23,7 @@ pub struct CountKept {
 
 impl PeerRequest for CountKept {
     const KIND: Kind = Kind::Kept;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Kept;
 
@@ -41,6 +42,7 @@ pub struct TrimOldest {
 
 impl PeerRequest for TrimOldest {
     const KIND: Kind = Kind::Trim;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = ();
 

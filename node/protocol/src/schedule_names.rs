@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raftdeck_jobs::Name;
+use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{group::Applied, scheduler::Proposal};
 use raftdeck_shared::groups::GroupSet;
@@ -31,6 +32,7 @@ pub struct UseOfName(Name);
 
 impl PeerRequest for UseOfName {
     const KIND: Kind = Kind::ScheduleName;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = NameUse;
 

@@ -38,6 +38,15 @@ impl Raft {
         leader.reads.waiting.push_back(read);
         Ok(read.token)
     }
+
+    /// Begins a round of heartbeats, if this node leads. A follower whose [`read_round`](crate::PeerView::read_round) reaches the
+    /// returned one in this term was alive after this call.
+    pub fn begin_roll_call(&mut self) -> Option<ReadRound> {
+        let Raft { node, role: Role::Leader(leader) } = self else { return None };
+        leader.reads.round = ReadRound(leader.reads.round.0 + 1);
+        leader.send_heartbeats(node);
+        Some(leader.reads.round)
+    }
 }
 
 impl Leader {

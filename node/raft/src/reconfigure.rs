@@ -49,9 +49,19 @@ impl Raft {
     /// # Errors
     /// If nothing was appended.
     pub fn change_membership(&mut self, next: Membership) -> Result<(Term, Index), ChangeError> {
-        let known = self.leader();
-        let Raft { node, role: Role::Leader(leader) } = self else {
-            return Err(ChangeError::NotLeader { leader: known });
+        let towards = self.plan_membership(next)?;
+        let Raft { node, role: Role::Leader(leader) } = self else { unreachable!("only a leader plans a change") };
+        leader.append_membership(node, towards);
+        Ok((node.term(), node.log.last().0))
+    }
+
+    /// Returns the membership that [`Raft::change_membership`] would append now.
+    ///
+    /// # Errors
+    /// If it would append nothing.
+    pub fn plan_membership(&self, next: Membership) -> Result<Membership, ChangeError> {
+        let Raft { node, role: Role::Leader(_) } = self else {
+            return Err(ChangeError::NotLeader { leader: self.leader() });
         };
         node.check_change()?;
         if next.voters.is_empty() {
@@ -64,8 +74,7 @@ impl Raft {
         if towards == *node.membership() {
             return Err(ChangeError::NothingToDo);
         }
-        leader.append_membership(node, towards);
-        Ok((node.term(), node.log.last().0))
+        Ok(towards)
     }
 
     /// Steps down if this leader is no longer a voter and that is committed, and asks the follower with the longest log
@@ -192,7 +201,11 @@ impl Leader {
             next.voters.insert(peer);
             next.storages.extend(learner.storage.map(|storage| (peer, storage)));
         }
-        Some(next)
+        // In an idle group, a learner that has died still seems caught up. The entry that asks for its promotion shows who is alive.
+        let is_current = |progress: &Progress| progress.matched() >= node.log.membership_index();
+        let can_commit =
+            next.majority_of(|voter| voter == node.id() || self.followers.get(&voter).is_some_and(is_current));
+        can_commit.then_some(next)
     }
 
     /// Measures how well learners keep up (thesis 4.2.1).

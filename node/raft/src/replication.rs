@@ -86,8 +86,12 @@ impl Leader {
         let has_lost_entries = damaged && !progress.is_damaged();
         progress.set_damaged(damaged);
         progress.confirm_read_round(read);
+        // A transfer has one election timeout, so its target must get a lost append sooner than that.
+        let timeout = u64::from(node.config.election_ticks_min);
+        let is_target = node.transfer.is_some_and(|transfer| transfer.target == peer);
+        let limit = if is_target { timeout.div_ceil(2) } else { timeout };
         // The follower is alive: if it owes the answer to an append, that append or its answer was lost.
-        if has_lost_entries || progress.is_overdue(node.now, u64::from(node.config.election_ticks_min)) {
+        if has_lost_entries || progress.is_overdue(node.now, limit) {
             self.resend(node, peer);
         }
         self.confirm_reads(node);

@@ -1,8 +1,8 @@
 //! What can be read from a node: for its driver, for status reports and for the console.
 
 use crate::{
-    Index, Log, Membership, NodeId, Raft, RoleKind, Sending, SnapshotMeta, StorageId, Term, progress::Progress,
-    role::Role,
+    Index, Log, Membership, NodeId, Raft, ReadRound, RoleKind, Sending, SnapshotMeta, StorageId, Term,
+    progress::Progress, role::Role,
 };
 
 /// A leader's view of a follower.
@@ -18,6 +18,8 @@ pub struct PeerView {
     pub in_flight: usize,
     /// Ticks since the last message of the follower; `None` if the leader's process was stopped since.
     pub last_contact_ticks_ago: Option<u64>,
+    /// The latest round of heartbeats that the follower has answered.
+    pub read_round: ReadRound,
     /// The follower's disk has lost entries, and the leader is sending them again.
     pub damaged: bool,
     /// Entries cannot bring the follower further.
@@ -151,6 +153,7 @@ impl Raft {
             sending: progress.sending(),
             in_flight: progress.in_flight(),
             last_contact_ticks_ago: progress.last_contact_at().map(|at| self.node.now - at),
+            read_round: progress.read_round(),
             damaged: progress.is_damaged(),
             needs_snapshot: self.node.needs_snapshot(progress),
             snapshot_offset: progress.snapshot_offset(),

@@ -133,3 +133,25 @@ impl Node {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_leader::TestLeader;
+
+    #[test]
+    fn an_append_that_the_target_has_lost_is_sent_again_before_the_transfer_times_out() {
+        // n3 has not acknowledged the leader's first entry.
+        let mut leader = TestLeader::new();
+        leader.raft.transfer(NodeId(3)).unwrap();
+        loop {
+            leader.raft.tick();
+            leader.answer(3, 3, 0);
+            let output = leader.raft.take_output();
+            assert_eq!(output.transferred, None);
+            if output.send_now.iter().any(|sent| sent.to == NodeId(3) && matches!(sent.body, Body::Append { .. })) {
+                break;
+            }
+        }
+    }
+}

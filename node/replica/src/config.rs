@@ -1,7 +1,9 @@
 //! Decides which settings and handlers are in effect on a node, and whether its file differs from the rest of the cluster.
 //!
 //! Settings act through the log of group 1. Until the first `config apply`, its leader writes there what the files of a majority of the
-//! voters, and of all members, agree on. Handlers never enter the log: nodes tell each other only their names.
+//! voters, and of all members, agree on (see `vote`). Handlers never enter the log: nodes tell each other only their names.
+
+mod vote;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +11,7 @@ use std::{
 };
 
 use raftdeck_machine::{Feature, LogFormat};
-use raftdeck_placement::Placement;
+use raftdeck_placement::{Placement, RecordedFiles};
 use raftdeck_raft::{Membership, NodeId};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, QueueSettings, RetentionScope, SettingDifference},
@@ -17,6 +19,7 @@ use raftdeck_shared::{
 };
 use raftdeck_types::ordered::Collect as _;
 
+use self::vote::{Agreement, FileVote};
 use crate::group::Guard;
 
 /// All that a node knows about the configuration of its cluster.
@@ -26,6 +29,7 @@ pub struct ConfigSources {
     /// It applies if the file names none.
     default_scope: RetentionScope,
     stored: Option<ClusterSettings>,
+    recorded: Option<RecordedFiles>,
     version: Version,
     /// The file, with the settings of the log.
     effective: Arc<ClusterFile>,
@@ -70,6 +74,7 @@ impl ConfigSources {
             file,
             default_scope,
             stored: None,
+            recorded: None,
             version: Version::default(),
             effective,
             peers: BTreeMap::new(),
@@ -86,6 +91,7 @@ impl ConfigSources {
         self.version = Version { applied: placement.config().version, agreed: placement.agreed().version };
         let settings = if self.is_applied() { &placement.config().settings } else { &placement.agreed().settings };
         self.stored = ClusterSettings::parse(settings).ok();
+        self.recorded = placement.recorded_files().cloned();
         self.combine();
     }
 
@@ -95,24 +101,20 @@ impl ConfigSources {
         self.version.applied > 0
     }
 
-    /// The settings that `leader`, which is this node, must write into the log of group 1, if any.
-    #[must_use]
-    pub fn agreement(&self, leader: NodeId, membership: &Membership) -> Option<ClusterSettings> {
-        if self.is_applied() || self.lacks_settings() {
-            return None;
+    /// What `leader`, which is this node, must write into the log of group 1.
+    pub(crate) fn agreement(&self, leader: NodeId, membership: &Membership) -> Agreement {
+        if self.is_applied() || self.lacks_settings() || membership.is_joint() {
+            return Agreement::default();
         }
         let own = self.file_settings();
-        let vote = |nodes: &BTreeSet<NodeId>| {
-            let files = self.files_of_peers().chain([(leader, &own)]).filter(|(node, _)| nodes.contains(node));
-            ClusterSettings::agreed(&Vec::from_iter(files.map(|(_, file)| file)), nodes.len(), self.stored.as_ref())
+        let vote = FileVote {
+            files: self.files_of_peers().chain([(leader, &own)]).collect_map(),
+            voters: &membership.voters,
+            members: &membership.members(),
+            stored: self.stored.as_ref(),
+            recorded: self.recorded.as_ref(),
         };
-        // With several groups, the voters of group 1 may be a minority of the nodes, and change by themselves.
-        let of_voters = vote(&membership.voters)?;
-        let of_all = vote(&membership.members());
-        match &self.stored {
-            Some(stored) => of_all.filter(|of_all| *of_all == of_voters && of_all != stored),
-            None => of_all.or(Some(of_voters)),
-        }
+        vote.decide()
     }
 
     fn combine(&mut self) {
@@ -199,6 +201,13 @@ impl ConfigSources {
         !self.is_applied()
             && self.stored.as_ref().is_some_and(|stored| stored.jobs != own)
             && self.files_of_peers().all(|(_, file)| file.jobs == own)
+            && self.unedited_files_with(&own) <= self.files_of_peers().count()
+    }
+
+    /// Counts the files that have had these rules since the last change of members. If all have, no agreement will follow.
+    fn unedited_files_with(&self, jobs: &JobSettings) -> usize {
+        let files = self.recorded.iter().flat_map(|recorded| recorded.unedited.values());
+        files.filter(|file| ClusterSettings::parse(file).is_ok_and(|file| file.jobs == *jobs)).count()
     }
 
     /// The rules for the finished jobs of a group whose log has this format. They keep all jobs while this node is not sure that it
@@ -276,7 +285,7 @@ mod tests {
         let mut membership = Membership::of([1, 2, 3].map(NodeId));
         let learner = |id| (NodeId(id), raftdeck_raft::Learner { promote: false, storage: None });
         membership.learners = (4..=members).map(learner).collect();
-        Some(node.agreement(NodeId(1), &membership)?.jobs.keep_finished)
+        Some(node.agreement(NodeId(1), &membership).settings?.jobs.keep_finished)
     }
 
     #[test]
@@ -301,6 +310,48 @@ mod tests {
         assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
         node.heard(NodeId(2), Some(keeping(5).report()));
         assert_eq!(node.retention(LogFormat(6)).keep_finished, 5);
+    }
+
+    /// Lets a newly started n1 lead these voters, with the files of the first nodes. Returns how many jobs it then keeps.
+    fn lead(log: &mut Placement, voters: u64, files: &[u64]) -> u64 {
+        let mut node = keeping(files[0]);
+        for (id, jobs) in (2..).zip(&files[1..]) {
+            node.heard(NodeId(id), Some(keeping(*jobs).report()));
+        }
+        for _ in 0..3 {
+            node.set_stored(log);
+            let agreement = node.agreement(NodeId(1), &Membership::of((1..=voters).map(NodeId)));
+            let settings = agreement.settings.map(|settings| Op::Agree(settings.to_toml()));
+            let ops = Vec::from_iter(settings.into_iter().chain(agreement.files.map(Op::RecordFiles)));
+            if ops.is_empty() {
+                return node.retention(LogFormat::NEWEST).keep_finished;
+            }
+            for op in &ops {
+                log.apply(op).unwrap();
+            }
+        }
+        panic!("the leader does not stop writing");
+    }
+
+    #[test]
+    fn after_a_removal_only_an_edit_changes_a_setting() {
+        let log = &mut Placement::default();
+        assert_eq!(lead(log, 5, &[5, 5, 9, 9, 9]), 9);
+        assert_eq!(lead(log, 3, &[5, 5, 9]), 9);
+        assert_eq!(lead(log, 3, &[5, 5, 7]), 9, "the edit is to another value");
+        assert_eq!(lead(log, 2, &[5, 5]), 9, "retention goes on although all files differ");
+        assert_eq!(lead(log, 2, &[5, 9]), 9);
+        assert_eq!(lead(log, 2, &[5, 5]), 5);
+    }
+
+    #[test]
+    fn the_file_of_a_new_member_is_no_edit() {
+        let log = &mut Placement::default();
+        assert_eq!(lead(log, 2, &[9, 5]), 9);
+        assert_eq!(lead(log, 3, &[9, 5]), 9);
+        assert_eq!(lead(log, 3, &[9, 5, 5]), 9);
+        assert_eq!(lead(log, 4, &[9, 5, 5, 5]), 9);
+        assert_eq!(lead(log, 5, &[7, 7, 7, 7, 7]), 7, "the former members would have agreed, too");
     }
 
     fn keeping(jobs: u64) -> ConfigSources {

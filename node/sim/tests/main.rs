@@ -12,6 +12,7 @@ mod scenarios;
 mod scheduler;
 mod sessions;
 mod slow_links;
+mod slow_state;
 mod snapshots;
 mod swarm;
 mod waiting;

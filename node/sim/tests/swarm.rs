@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::Logged;
 use raftdeck_raft::NodeId;
-use raftdeck_replica::group::Change;
+use raftdeck_replica::group::{Change, ChangeMode};
 use raftdeck_sim::{ANY_GROUPS, Cluster, Options, Steer, SwarmOptions, run_seed};
 use serde::{
     Deserialize as _,
@@ -38,6 +38,15 @@ fn a_seed_keeps_serving_with_slow_links_at_a_leader() {
     assert!(outcome.counts.faults.contains_key("lasting-slow-link"), "{:?}", outcome.counts);
 }
 
+/// The placement wants a leader for group 2 that has the whole log, but needs 12 s to apply it.
+#[test]
+fn a_seed_keeps_serving_with_a_slow_disk_at_the_preferred_leader() {
+    let options = SwarmOptions { seconds: 1, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    let outcome = run_seed(81_100_076, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed 81100076 --seconds 1");
+    assert!(outcome.counts.faults.contains_key("lasting-slow-disk"), "{:?}", outcome.counts);
+}
+
 /// A leader with a corrupt disk cannot give a claimed job back, which costs the job an attempt.
 #[test]
 fn a_claim_whose_unreadable_jobs_stay_leased_has_an_unknown_outcome() {
@@ -56,12 +65,53 @@ fn seeds_make_requests_that_span_groups() {
         "claim-over-groups",
         "schedule-name-won",
         "revocation-through-stale-node",
+        "certificates-recorded",
         "bulk-action-over-groups",
         "retry-with-dependents",
         "differing-files",
     ] {
         assert!(outcome.counts.reached.contains_key(what), "no {what} in {:?}", outcome.counts);
     }
+}
+
+#[test]
+fn seeds_remove_members_while_nodes_are_down_and_files_differ() {
+    let options = SwarmOptions { seconds: 1, nodes: Some(3), groups: 1, only: None, transcript: false };
+    let mut missing = BTreeSet::from(["removal-accepted", "removal-refused", "outvoted-files-became-majority"]);
+    for seed in (3..200).step_by(8) {
+        let outcome = run_seed(seed, &options);
+        assert_eq!(outcome.violation, None, "raftdeck sim --nodes 3 --seed {seed} --seconds 1");
+        missing.retain(|what| !outcome.counts.reached.contains_key(what));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed reaches {missing:?}");
+}
+
+#[test]
+fn a_learner_that_has_just_died_gets_no_vote_that_the_quorum_would_need() {
+    let leader = NodeId(1);
+    let learner = NodeId(2);
+    let add = |promote| {
+        Steer::GuardedChange(Change::Add { node: learner, address: Vec::new().into(), promote }, ChangeMode::Apply)
+    };
+    let has_vote = |cluster: &Cluster| cluster.replica(leader).unwrap().raft().membership().is_voter(learner);
+    // With a slow disk, the leader measures the learner between the request and its commit.
+    let mut cluster = Cluster::new(Options { disk_us: 30_000..=30_000, ..Options::calm(1, 1) }).unwrap();
+    cluster.join(learner).unwrap();
+    cluster.run_for(2_000_000).unwrap();
+    cluster.steer(leader, add(false)).unwrap();
+    cluster.run_for(2_000_000).unwrap();
+
+    cluster.crash(learner);
+    cluster.steer(leader, add(true)).unwrap();
+    cluster.run_for(2_000_000).unwrap();
+    assert!(!has_vote(&cluster));
+
+    cluster.start(learner).unwrap();
+    cluster.run_for(2_000_000).unwrap();
+    assert!(has_vote(&cluster));
 }
 
 #[test]

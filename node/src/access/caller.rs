@@ -3,6 +3,7 @@
 //! The replicated users have the last word: they override the role in a certificate, and can disable it. A stream is
 //! checked again with each message, and ends when its user has changed or its token is no longer valid.
 
+mod credentials;
 mod forwarded;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
 };
 
 use raftdeck_access::{Denial, Proof};
-use raftdeck_host::{address_book::AddressBook, clock::wall_ms};
+use raftdeck_host::{address_book::AddressBook, clock::wall_ms, telemetry::refusals::RecentRefusals};
 use tokio::sync::watch;
 use tonic::{Request, Status, codegen::http};
 
@@ -42,12 +43,18 @@ pub(super) struct Checks {
     is_removed: watch::Sender<bool>,
     quotas: Quotas,
     pub(super) refusals: Refusals,
+    recent: Arc<RecentRefusals>,
 }
 
 impl Checks {
-    pub(super) fn new(handles: &[Handle], book: Arc<AddressBook>, is_removed: watch::Sender<bool>) -> Checks {
+    pub(super) fn new(
+        handles: &[Handle],
+        book: Arc<AddressBook>,
+        is_removed: watch::Sender<bool>,
+        recent: Arc<RecentRefusals>,
+    ) -> Checks {
         let (handle, groups) = (handles[0].clone(), handles.len());
-        Checks { handle, groups, book, is_removed, quotas: Quotas::default(), refusals: Refusals::default() }
+        Checks { handle, groups, book, is_removed, quotas: Quotas::default(), refusals: Refusals::default(), recent }
     }
 }
 
@@ -70,6 +77,7 @@ pub(crate) struct Caller {
     is_outdated: bool,
     /// When its access token expires, if it has one.
     expires_ms: Option<u64>,
+    pub(super) certificate_expires_ms: Option<u64>,
     /// `None` if another node has the connection of this caller.
     waiting: Option<Arc<Entrance>>,
     quota: Option<Arc<Quota>>,
@@ -104,6 +112,7 @@ impl Caller {
             users_index: 0,
             is_outdated: false,
             expires_ms: None,
+            certificate_expires_ms: None,
             waiting: None,
             quota: None,
             connection: Arc::default(),
@@ -142,6 +151,7 @@ impl Caller {
         let path = request.uri().path();
         let caller = self.logged(self.authenticate(request.headers())).map_err(|why| for_service(path, why))?;
         caller.check(path).map_err(|why| for_service(path, why))?;
+        caller.record_use();
         request.extensions_mut().insert(caller.clone());
         Ok(Entered { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
     }
@@ -208,8 +218,13 @@ impl Caller {
             _ => !users.is_disabled(name),
         };
         if is_unchanged {
-            Ok(())
-        } else if self.has_expired() {
+            self.record_use();
+            return Ok(());
+        }
+        if let Some(proof) = self.proof {
+            checks.record_denial(&users, name, proof);
+        }
+        if self.has_expired() {
             Err(Status::unavailable(format!("the token of user {name} has expired")))
         } else {
             Err(Status::unavailable(format!("the permissions of user {name} have changed")))
@@ -307,7 +322,10 @@ impl Caller {
             Denial::InvalidToken if state.is_resyncing || state.applied == 0 => {
                 Status::failed_precondition("this node does not know the token, and has not caught up")
             }
-            denial => self.unless_removed(denied(name, denial)),
+            denial => {
+                checks.record_denial(&users, name, proof);
+                self.unless_removed(denied(name, denial))
+            }
         })?;
         let mut tokens = users.get(name).into_iter().flat_map(|user| &user.tokens);
         caller.expires_ms = tokens.find(|token| proof == Proof::Token(token.hash)).map(|token| token.expires_ms);

@@ -1,15 +1,17 @@
-//! Accepts a connection, and reads the certificate of its other end.
+//! Accepts a connection, reads the certificate of its other end, and refuses calls that are meant for another cluster.
 
 use std::sync::Arc;
 
 use raftdeck_host::{address_book::AddressBook, telemetry::refusals::RecentRefusals};
+use raftdeck_shared::calls::{CLUSTER_HEADER, other_cluster};
 use tokio::{io, net::TcpStream, sync::watch};
+use tonic::{Status, codegen::http::HeaderMap};
 
 use super::{
     caller::{Caller, Checks},
     principal::Principal,
     stream::Stream,
-    tls::Tls,
+    tls::{self, Tls},
 };
 use crate::handle::Handle;
 
@@ -17,6 +19,8 @@ use crate::handle::Handle;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gate {
     tls: Option<(Arc<Tls>, Arc<Checks>)>,
+    /// The peer listener has none, because it checks the id in `Hello`.
+    cluster_id: Option<Arc<str>>,
     /// Only nodes may connect.
     is_for_nodes: bool,
     /// Users of etcd may connect, too.
@@ -34,18 +38,33 @@ impl Gate {
         handles: &[Handle],
         book: Arc<AddressBook>,
         is_removed: watch::Sender<bool>,
+        refusals: Arc<RecentRefusals>,
     ) -> Gate {
-        Gate { tls: tls.map(|tls| (tls, Arc::new(Checks::new(handles, book, is_removed)))), ..Gate::default() }
+        let tls = tls.map(|tls| (tls, Arc::new(Checks::new(handles, book, is_removed, Arc::clone(&refusals)))));
+        Gate { tls, refusals, ..Gate::default() }
     }
 
     /// The gate of the peer listener.
     pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle], book: Arc<AddressBook>) -> Gate {
-        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles, book, watch::Sender::default()) }
+        Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles, book, watch::Sender::default(), Arc::default()) }
     }
 
     /// The gate of the port for clients of etcd. Users have the same quotas at both.
     pub(crate) fn for_etcd(&self) -> Gate {
         Gate { is_for_etcd: true, ..self.clone() }
+    }
+
+    pub(crate) fn of_cluster(self, cluster_id: &str) -> Gate {
+        Gate { cluster_id: Some(cluster_id.into()), ..self }
+    }
+
+    /// Refuses a call that names another cluster. One that names none passes.
+    pub(crate) fn check_cluster(&self, headers: &HeaderMap) -> Result<(), Status> {
+        let (Some(own), Some(expected)) = (&self.cluster_id, headers.get(CLUSTER_HEADER)) else { return Ok(()) };
+        if expected.as_bytes() == own.as_bytes() {
+            return Ok(());
+        }
+        Err(other_cluster(own, &String::from_utf8_lossy(expected.as_bytes())))
     }
 
     pub(crate) fn closed_while(&self, is_closed: &watch::Sender<bool>) -> Gate {
@@ -74,7 +93,12 @@ impl Gate {
             return Some((Stream::Plain(stream), caller));
         };
         let admitted = async {
-            let (stream, principal) = tls.accept(stream, self.is_for_etcd).await.map_err(|error| reason(&error))?;
+            let (stream, principal) = tls.accept(stream, self.is_for_etcd).await.map_err(|error| {
+                if let Some(expires_ms) = expired_at_ms(&error) {
+                    checks.record_expired_certificate(expires_ms);
+                }
+                reason(&error)
+            })?;
             let principal = principal?;
             match principal {
                 Principal::Node(_) => {}
@@ -87,6 +111,7 @@ impl Gate {
             Ok((stream, principal)) => {
                 let mut caller = Caller::new(principal, address, Some(Arc::clone(checks)));
                 caller.is_at_etcd_port = self.is_for_etcd;
+                caller.certificate_expires_ms = stream.get_ref().1.peer_certificates().and_then(tls::expires_ms);
                 Some((Stream::Tls(Box::new(stream)), caller))
             }
             Err(why) => {
@@ -94,6 +119,16 @@ impl Gate {
                 None
             }
         }
+    }
+}
+
+/// If a handshake has failed because the certificate of the caller has expired, returns when it did.
+fn expired_at_ms(error: &io::Error) -> Option<u64> {
+    match error.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { not_after, .. }) => {
+            Some(not_after.as_secs().saturating_mul(1000))
+        }
+        _ => None,
     }
 }
 

@@ -10,6 +10,7 @@ pub mod audit_log;
 mod caller;
 mod gate;
 mod permissions;
+mod presented;
 mod principal;
 mod quota;
 mod refusals;
@@ -29,5 +30,6 @@ pub(crate) use self::{
     quota::{Permit, Resource},
     refusals::Refusals,
     stream::Stream,
+    tls::COMMON_NAME_CHARS_MAX,
     waiting::{Wait, WaitingRoom},
 };

@@ -13,6 +13,7 @@ pub(super) enum Callers {
     /// Also callers without a certificate.
     All,
     Nodes,
+    NodesAndAdmins,
     Roles(&'static [Role]),
 }
 
@@ -48,14 +49,21 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Admin/Backup"
         | "/raftdeck.v1.Admin/RecordBackup"
         | "/raftdeck.v1.Groups/Place"
+        | "/raftdeck.v1.Groups/CheckPlace"
         | "/raftdeck.v1.Admin/TransferLeadership"
         | "/raftdeck.v1.Admin/Snapshot"
         | "/raftdeck.v1.Admin/Reload"
         | "/raftdeck.v1.Admin/HealFaults" => OPERATORS,
-        "/raftdeck.v1.Admin/AddMember" | "/raftdeck.v1.Admin/RemoveMember" | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
+        "/raftdeck.v1.Admin/AddMember"
+        | "/raftdeck.v1.Admin/RemoveMember"
+        | "/raftdeck.v1.Admin/CheckMemberChange"
+        | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
 
         "/raftdeck.v1.Groups/AnnounceRecovery" | "/raftdeck.v1.Groups/Recover" => ADMINS,
-        "/raftdeck.v1.Access/Users" | "/raftdeck.v1.Access/ChangeUser" => ADMINS,
+        "/raftdeck.v1.Access/Users" | "/raftdeck.v1.Access/ChangeUser" | "/raftdeck.v1.Access/CheckUserChange" => {
+            ADMINS
+        }
+        "/raftdeck.v1.Access/RecordCertificates" => return Some(Callers::NodesAndAdmins),
 
         "/raftdeck.v1.Peer/Exchange"
         | "/raftdeck.v1.Jobs/Keys"
@@ -186,6 +194,7 @@ impl fmt::Display for Callers {
         match self {
             Callers::All => f.write_str("nothing"),
             Callers::Nodes => f.write_str("the certificate of a node"),
+            Callers::NodesAndAdmins => f.write_str("the role admin"),
             Callers::Roles([one]) => write!(f, "the role {one}"),
             Callers::Roles(roles) => {
                 let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();

@@ -76,6 +76,7 @@ impl Principal {
         let is_allowed = match callers {
             Callers::All => true,
             Callers::Nodes => matches!(self, Principal::Anybody | Principal::Node(_)),
+            Callers::NodesAndAdmins => matches!(self, Principal::Node(_)) || self.has_role(&[Role::Admin]),
             Callers::Roles(roles) => self.has_role(roles),
         };
         let call = || match path.rsplit('/').next().unwrap_or_default() {

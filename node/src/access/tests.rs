@@ -93,7 +93,12 @@ fn a_node_that_cannot_check_users_sends_clients_of_keys_to_another() {
 #[test]
 fn a_removed_node_denies_nothing_for_good() {
     let book = raftdeck_host::address_book::AddressBook::of(&Default::default());
-    let checks = caller::Checks::new(&[crate::handle::channel().0], book.into(), tokio::sync::watch::Sender::new(true));
+    let checks = caller::Checks::new(
+        &[crate::handle::channel().0],
+        book.into(),
+        tokio::sync::watch::Sender::new(true),
+        Default::default(),
+    );
     let viewer = Principal::Client { name: "a".into(), grant: Grant::of(Role::Viewer).into() };
     let refusal = Caller::new(viewer, None, Some(checks.into())).check("/raftdeck.v1.Jobs/Submit").unwrap_err();
     assert_eq!(refusal.code(), tonic::Code::FailedPrecondition);
@@ -145,7 +150,7 @@ fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
 fn checks(handles: &[crate::handle::Handle]) -> caller::Checks {
     let book = raftdeck_host::address_book::AddressBook::of(&Default::default());
     book.follow(&raftdeck_raft::Membership::of([NodeId(1)]));
-    caller::Checks::new(handles, book.into(), Default::default())
+    caller::Checks::new(handles, book.into(), Default::default(), Default::default())
 }
 
 #[test]

@@ -11,17 +11,18 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use raftdeck_access::Grant;
+use raftdeck_access::{CertificateKind, Grant};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     certificate::{Certificate, Files, provider},
     client::{ALPN, Credentials},
     cluster::TlsSettings,
     identity::{Identity, Owner},
-    task,
+    issuer, task,
 };
 use rustls::{
-    ServerConfig,
+    RootCertStore, ServerConfig,
+    pki_types::CertificateDer,
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::SingleCertAndKey,
     version::{TLS12, TLS13},
@@ -29,8 +30,9 @@ use rustls::{
 use tokio::{net::TcpStream, time::interval};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tracing::{error, info, warn};
+use x509_parser::parse_x509_certificate;
 
-use super::principal::Principal;
+use super::{presented::Presented, principal::Principal};
 use crate::api::etcd::certificates::{ClientCertificates, common_name};
 
 /// Interval at which the files are looked at.
@@ -39,6 +41,9 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 /// A node warns of its certificate's end this long before, once a day.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 const WARNED_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Maximum length of a common name in X.509. A longer one is cut for the list of certificates.
+pub(crate) const COMMON_NAME_CHARS_MAX: usize = 64;
 
 /// The TLS configuration of a node: its certificate, and the authorities that it trusts.
 #[derive(Debug)]
@@ -54,6 +59,7 @@ pub struct Tls {
     expires: RwLock<SystemTime>,
     /// Why the files that were read last cannot be used.
     error: RwLock<Option<String>>,
+    pub(crate) presented: Presented,
 }
 
 #[derive(Clone, Debug)]
@@ -61,6 +67,7 @@ struct Servers {
     own: Arc<ServerConfig>,
     etcd: Arc<ServerConfig>,
     etcd_clients: Arc<ClientCertificates>,
+    trusted: Arc<RootCertStore>,
 }
 
 /// Changes whenever a file does.
@@ -89,6 +96,7 @@ impl Tls {
             credentials: Credentials::new(&certificate),
             expires: RwLock::new(certificate.expires),
             error: RwLock::default(),
+            presented: Presented::default(),
             files,
         }))
     }
@@ -110,7 +118,7 @@ impl Tls {
         stream: TcpStream,
         is_for_etcd: bool,
     ) -> io::Result<(TlsStream<TcpStream>, Result<Principal, String>)> {
-        let Servers { own, etcd, etcd_clients } = self.servers.read().expect("no holder panics").clone();
+        let Servers { own, etcd, etcd_clients, trusted } = self.servers.read().expect("no holder panics").clone();
         let stream = TlsAcceptor::from(if is_for_etcd { etcd } else { own }).accept(stream).await?;
         let principal = match stream.get_ref().1.peer_certificates() {
             Some(chain @ [shown, ..]) if is_for_etcd => match Identity::of(shown) {
@@ -123,7 +131,42 @@ impl Tls {
             Some([shown, ..]) => Identity::of(shown).and_then(|identity| self.principal(identity)),
             _ => Ok(Principal::Unknown),
         };
+        if let Ok(principal) = &principal
+            && let Some(name) = principal.certified_name()
+            && let Some(chain) = stream.get_ref().1.peer_certificates()
+            && let Some(record) = self.record_of(principal, chain, &trusted)
+        {
+            self.presented.add(String::from_iter(name.chars().take(COMMON_NAME_CHARS_MAX)).into(), record);
+        }
         Ok((stream, principal))
+    }
+
+    /// Describes a client certificate that the handshake has verified.
+    fn record_of(
+        &self,
+        principal: &Principal,
+        chain: &[CertificateDer<'_>],
+        trusted: &RootCertStore,
+    ) -> Option<raftdeck_access::Certificate> {
+        let kind = match principal {
+            Principal::Client { grant, .. } => {
+                let issuer = match &trusted.roots[..] {
+                    // The usual case needs no second check of the signature.
+                    [only] => issuer::id(&self.cluster, only),
+                    _ => issuer::find(&self.cluster, chain, trusted)?,
+                };
+                CertificateKind::Client { role: grant.main_role(), issuer }
+            }
+            Principal::OfEtcd { .. } => CertificateKind::Etcd,
+            Principal::Anybody | Principal::Unknown | Principal::Node(_) => return None,
+        };
+        Some(raftdeck_access::Certificate { kind, expires_ms: expires_ms(chain)? })
+    }
+
+    /// Returns the ids of the CAs whose certificates can give a role.
+    pub(crate) fn trusted_issuers(&self) -> Vec<u32> {
+        let servers = self.servers.read().expect("no holder panics");
+        servers.trusted.roots.iter().map(|ca| issuer::id(&self.cluster, ca)).collect()
     }
 
     fn principal(&self, identity: Identity) -> Result<Principal, String> {
@@ -199,6 +242,13 @@ impl Tls {
     }
 }
 
+/// When the certificate of a caller expires.
+pub(super) fn expires_ms(chain: &[CertificateDer<'_>]) -> Option<u64> {
+    // Unlike webpki, this parser also reads the certificates of version 1 that the etcd port accepts.
+    let (_, parsed) = parse_x509_certificate(chain.first()?).ok()?;
+    Some(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1000))
+}
+
 impl Servers {
     fn new(
         certificate: &Certificate,
@@ -211,7 +261,12 @@ impl Servers {
         let clients = clients.allow_unauthenticated().build().map_err(|error| error.to_string())?;
         let etcd_clients = Arc::new(ClientCertificates::read(&files.authorities, etcd_authorities)?);
         let etcd = server_config(certificate, etcd_clients.clone(), etcd_allows_1_2)?;
-        Ok(Servers { own: server_config(certificate, clients, false)?, etcd, etcd_clients })
+        Ok(Servers {
+            own: server_config(certificate, clients, false)?,
+            etcd,
+            etcd_clients,
+            trusted: certificate.authorities(),
+        })
     }
 }
 

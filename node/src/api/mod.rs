@@ -8,6 +8,7 @@
 
 mod admin;
 mod call;
+mod certificates;
 mod config;
 pub(crate) mod etcd;
 mod groups;
@@ -31,7 +32,7 @@ use tokio::{net::TcpListener, sync::watch};
 
 use self::jobs::{BulkService, JobsService};
 use crate::{
-    access::Gate,
+    access::{Gate, Tls},
     context::NodeContext,
     net::listener::{self, Services},
 };
@@ -53,6 +54,7 @@ pub(crate) async fn serve(
     groups: Arc<[GroupParts]>,
     client: Client,
     gate: Gate,
+    tls: Option<Arc<Tls>>,
     stop: watch::Receiver<bool>,
 ) {
     let reflection = tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(&DESCRIPTORS);
@@ -61,6 +63,9 @@ pub(crate) async fn serve(
     task::spawn(report_health(health_reporter, Arc::clone(&groups[0].context)));
     let first = &groups[0].context;
     let forwarder = jobs::start(&groups, &client, &stop);
+    if let Some(tls) = &tls {
+        task::spawn(certificates::report_presented(Arc::clone(first), Arc::clone(tls), client.in_group(first.group)));
+    }
     if let Some(http) = http {
         task::spawn(jobs::http::serve(http, forwarder.clone(), gate.closed_while(&first.is_removed), stop.clone()));
     }
@@ -85,7 +90,7 @@ pub(crate) async fn serve(
             .add_service(SharesServer::new(jobs::SharesService(forwarder.clone())))
             .add_service(admin)
             .add_service(JournalServer::new(journal::JournalService(Arc::clone(first))))
-            .add_service(AccessServer::new(users::AccessService(Arc::clone(first))))
+            .add_service(AccessServer::new(users::AccessService { context: Arc::clone(first), tls: tls.clone() }))
             .add_service(GroupsServer::new(placement).max_decoding_message_size(FORWARD_BYTES_MAX))
             .prepare()
     });

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use raftdeck_access::{Change, Grant, Op, Refusal, Role, Token, User};
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
+use raftdeck_machine::At;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group;
 use raftdeck_shared::{
@@ -16,9 +17,12 @@ use raftdeck_types::ordered::Collect as _;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::call;
+use super::{
+    call::{self, refusal::as_final},
+    certificates,
+};
 use crate::{
-    access::{Caller, token},
+    access::{Caller, Tls, token},
     context::NodeContext,
 };
 
@@ -33,17 +37,39 @@ const KEY_PREFIX_BYTES_MAX: usize = 256;
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(1);
 const SPREAD_POLL: Duration = Duration::from_millis(40);
 
-/// Has the context of group 1, where the users are.
+const NEEDS_TLS: &str = "users need a cluster with TLS; without it, every caller may do everything";
+
 #[derive(Debug)]
-pub(super) struct AccessService(pub(super) Arc<NodeContext>);
+pub(super) struct AccessService {
+    /// The context of group 1, where the users are.
+    pub(super) context: Arc<NodeContext>,
+    pub(super) tls: Option<Arc<Tls>>,
+}
 
 #[tonic::async_trait]
 impl Access for AccessService {
     async fn users(&self, _: Request<wire::UsersRequest>) -> Result<Response<wire::UsersReply>, Status> {
-        call::until_readable(&self.0, 0).await?;
-        let all = self.0.handle.users();
-        let users = all.iter().map(|(name, user)| user_to_wire(name, user, all.grant(name))).collect();
-        Ok(Response::new(wire::UsersReply { users }))
+        call::until_readable(&self.context, 0).await?;
+        let mut reply = wire::UsersReply::default();
+        if let Some(tls) = &self.tls {
+            reply.certificates = certificates::list(&self.context, tls);
+            reply.trusted_issuers = tls.trusted_issuers();
+        }
+        reply.set_recording(certificates::recording(&self.context));
+        let all = self.context.handle.users();
+        reply.users = all.iter().map(|(name, user)| user_to_wire(name, user, all.grant(name))).collect();
+        Ok(Response::new(reply))
+    }
+
+    async fn record_certificates(
+        &self,
+        request: Request<wire::RecordCertificatesRequest>,
+    ) -> Result<Response<wire::RecordCertificatesReply>, Status> {
+        if self.tls.is_none() {
+            return Err(Status::invalid_argument(NEEDS_TLS));
+        }
+        certificates::record(&self.context, &request.get_ref().certificates).await.map_err(as_final)?;
+        Ok(Response::new(wire::RecordCertificatesReply {}))
     }
 
     async fn change_user(
@@ -51,22 +77,42 @@ impl Access for AccessService {
         request: Request<wire::ChangeUserRequest>,
     ) -> Result<Response<wire::ChangeUserReply>, Status> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
-        let Some(own_name) = caller.principal.user() else {
-            return Err(Status::aborted("users need a cluster with TLS; without it, every caller may do everything"));
-        };
         let mut reply = wire::ChangeUserReply::default();
-        let change = change(&request, &mut reply).map_err(Status::invalid_argument)?;
-        if **own_name == request.name && removes_admin(&change) {
-            return Err(Status::aborted(format!(
-                "{own_name} would lock itself out; another admin must make this change"
-            )));
-        }
-        let op = group::Op::Users(Box::new(Op { user: request.name.as_str().into(), change }));
+        let op = group::Op::Users(Box::new(operation(&caller, &request, &mut reply)?));
         let index =
-            call::propose(&self.0, &caller, (op, operator_request::Request::ChangeUser(request)), index_of).await?;
-        let unconfirmed_nodes = until_known(&self.0, index).await;
+            call::propose(&self.context, &caller, (op, operator_request::Request::ChangeUser(request)), index_of)
+                .await?;
+        let unconfirmed_nodes = until_known(&self.context, index).await;
         Ok(Response::new(wire::ChangeUserReply { index, unconfirmed_nodes, ..reply }))
     }
+
+    async fn check_user_change(
+        &self,
+        request: Request<wire::CheckUserChangeRequest>,
+    ) -> Result<Response<wire::CheckUserChangeReply>, Status> {
+        let caller = Caller::of(&request);
+        let request = request.into_inner().request.unwrap_or_default();
+        let op = operation(&caller, &request, &mut wire::ChangeUserReply::default()).map_err(as_final)?;
+        call::until_readable(&self.context, 0).await?;
+        let at = At { index: self.context.handle.replica_state().borrow().applied + 1, now_ms: wall_ms() };
+        let mut copy = self.context.handle.users().clone();
+        copy.apply(&op, at).map_err(|refusal| as_final(refused(&refusal)))?;
+        Ok(Response::new(wire::CheckUserChangeReply {}))
+    }
+}
+
+/// Checks that a caller may ask for a change, and returns its operation. A new token is put into `reply`.
+fn operation(
+    caller: &Caller,
+    request: &wire::ChangeUserRequest,
+    reply: &mut wire::ChangeUserReply,
+) -> Result<Op, Status> {
+    let own_name = caller.principal.user().ok_or_else(|| Status::aborted(NEEDS_TLS))?;
+    let change = change(request, reply).map_err(Status::invalid_argument)?;
+    if **own_name == request.name && removes_admin(&change) {
+        return Err(Status::aborted(format!("{own_name} would lock itself out; another admin must make this change")));
+    }
+    Ok(Op { user: request.name.as_str().into(), change })
 }
 
 /// Waits until the other members have applied an entry, because any of them may lead a group. Returns the names of those that have not.
@@ -90,12 +136,16 @@ async fn until_known(context: &NodeContext, index: u64) -> Vec<String> {
 }
 
 /// Returns the log index of a change, or why it was refused.
-fn index_of(applied: group::Applied<group::Reply>) -> Result<u64, Status> {
+pub(super) fn index_of(applied: group::Applied<group::Reply>) -> Result<u64, Status> {
     let group::Reply::Users(reply) = applied.reply else { return Err(Status::internal("another service replied")) };
-    reply.map(|()| applied.index.0).map_err(|refusal| match refusal {
+    reply.map(|()| applied.index.0).map_err(|refusal| refused(&refusal))
+}
+
+fn refused(refusal: &Refusal) -> Status {
+    match refusal {
         Refusal::NoUser(_) | Refusal::NoToken(..) => Status::not_found(refusal.to_string()),
         _ => Status::aborted(refusal.to_string()),
-    })
+    }
 }
 
 /// Checks and converts a request. A new token is put into `reply`.
@@ -166,7 +216,7 @@ fn removes_admin(change: &Change) -> bool {
         Change::Set { role, queues } => *role != Role::Admin || !queues.is_empty(),
         Change::Grant(grant) => !grant.roles.contains(&Role::Admin) || grant.is_limited(),
         Change::Disable | Change::Remove => true,
-        Change::AddToken(_) | Change::RevokeToken { .. } => false,
+        Change::AddToken(_) | Change::RevokeToken { .. } | Change::RecordCertificate(_) => false,
     }
 }
 

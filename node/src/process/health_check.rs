@@ -22,6 +22,7 @@ pub(super) async fn ask(cluster: &ClusterFile, node: &NodeEntry) -> Result<(), S
         Some(tls) => Credentials::anonymous(&tls.certificates.join(AUTHORITIES))?,
         None => Credentials::None,
     };
+    let credentials = credentials.for_cluster(&cluster.cluster_id);
     let address = node.listen_api.map_or_else(|| node.api.to_string(), |address| address.to_string());
     let dial = Dial::within(cluster.timing.stretch(ANSWER_TIMEOUT));
     let (channel, round_trip) = credentials.connect(&address, dial).await.map_err(|why| format!("{address}: {why}"))?;

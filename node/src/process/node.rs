@@ -38,7 +38,7 @@ use raftdeck_replica::{
     storage::{self, Directory, Files, Found, GroupFiles, Identity, OpenedGroup, OpenedNode, StorageError},
 };
 use raftdeck_shared::{
-    client::{Client, ClientError, Credentials},
+    client::{Client, ClientError, ClusterCredentials},
     cluster::{ClusterFile, NodeEntry},
     task,
     wire::{HealFaultsRequest, MB, NodeStarted, NodeStopping, observation::What},
@@ -213,7 +213,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         is_removed: watch::Sender::default(),
         is_stopping: Arc::default(),
         finishes_jobs: Arc::default(),
-        credentials: credentials.clone(),
+        credentials: credentials.for_cluster(&cluster.cluster_id),
         audit: Arc::new(audit),
         table: SharedTable::default(),
         standing: watch::Sender::default(),
@@ -223,7 +223,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         handle: handle.clone(),
         busiest: Arc::default(),
     });
-    let client = own_client(&cluster, node.id, own_api.clone(), credentials.clone())?;
+    let client = own_client(&cluster, node.id, own_api.clone(), &context.credentials)?;
     let OpenedNode { log, log_store, groups } = opened;
     let log = Arc::new(LogWriter::new(
         log.into(),
@@ -257,13 +257,15 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         task::spawn(metrics::serve(listener, metrics.clone()));
     }
     let (stop_api, api_stops) = watch::channel(false);
-    let mut gate = Gate::for_clients(tls.clone(), &handles, Arc::clone(&context.book), context.is_removed.clone());
-    gate.refusals = Arc::clone(&observer.counts.refusals);
+    let refusals = Arc::clone(&observer.counts.refusals);
+    let gate =
+        Gate::for_clients(tls.clone(), &handles, Arc::clone(&context.book), context.is_removed.clone(), refusals)
+            .of_cluster(&cluster.cluster_id);
     if let Some(listener) = etcd_listener {
         let gate = gate.for_etcd().closed_while(&context.is_removed);
         task::spawn(etcd::serve(listener, groups[0].keys.clone(), metrics, gate, api_stops.clone()));
     }
-    let mut api_service = task::spawn(api::serve(api_listener, http, groups.into(), client, gate, api_stops));
+    let mut api_service = task::spawn(api::serve(api_listener, http, groups.into(), client, gate, tls, api_stops));
     let (allow_claims, may_claim) = watch::channel(false);
     task::spawn(removal::follow(Arc::clone(&context), allow_claims));
     task::spawn(Arc::clone(&context.reloader).follow_signals());
@@ -274,7 +276,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         labels: node.labels.clone(),
         // Only labels need a registration. Without one, an idle cluster writes nothing to its log.
         registers: !node.labels.is_empty(),
-        client: Arc::new(own_client(&cluster, node.id, own_api, credentials)?),
+        client: Arc::new(own_client(&cluster, node.id, own_api, &context.credentials)?),
         settings: cluster.executor,
         file: context.current_file.subscribe(),
         may_claim,
@@ -455,10 +457,10 @@ fn own_client(
     cluster: &ClusterFile,
     node: NodeId,
     api: String,
-    credentials: Credentials,
+    credentials: &ClusterCredentials,
 ) -> Result<Client, ClientError> {
     let others = cluster.nodes.iter().filter(|n| n.id != node).map(|n| n.api.to_string());
-    Client::with_credentials(credentials, std::iter::once(api).chain(others))
+    credentials.client(std::iter::once(api).chain(others))
 }
 
 async fn open_disk(

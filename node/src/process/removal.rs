@@ -8,7 +8,6 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, select_all};
 use raftdeck_raft::{Index, NodeId};
-use raftdeck_shared::client::Client;
 use tokio::{sync::watch, time::sleep};
 use tracing::info;
 
@@ -72,7 +71,7 @@ async fn ask_leader(context: &NodeContext) -> Option<Verdict> {
     if addresses.is_empty() {
         return None;
     }
-    let client = Client::with_credentials(context.credentials.clone(), addresses).ok()?;
+    let client = context.credentials.client(addresses).ok()?;
     let reply = client.members(context.limit(ASK_TIMEOUT)).await.ok()?;
     if reply.members.iter().any(|member| member.node == context.node.0) {
         return Some(Verdict::Serves);

@@ -13,7 +13,7 @@ use clap::Args;
 use raftdeck_executor::{Executor, Unavailable};
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
-    client::{Client, Credentials},
+    client::Credentials,
     cluster::{ClusterFile, ExecutorSettings, check_name},
     system, task,
 };
@@ -66,7 +66,8 @@ impl Worker {
         let _lock = lock(&self.data, &name)?;
         let current = watch::Sender::new(Arc::clone(&file));
         let credentials = self.credentials(&file, current.subscribe()).map_err(Error::msg)?;
-        let client = Client::with_credentials(credentials, file.nodes.iter().map(|node| node.api.to_string()))?;
+        let client =
+            credentials.for_cluster(&file.cluster_id).client(file.nodes.iter().map(|node| node.api.to_string()))?;
         let executor = Executor {
             name: name.clone(),
             labels: self.labels.iter().flatten().cloned().collect_map(),

@@ -6,7 +6,7 @@ use raftdeck_host::telemetry::{
     latency::{Commits, Latencies},
     observer::Observer,
 };
-use raftdeck_placement::{AgreedSettings, StoredConfig, Table};
+use raftdeck_placement::{AgreedSettings, RecordedFiles, StoredConfig, Table};
 use raftdeck_raft::{GroupId, Index, RoleKind, Term};
 use raftdeck_replica::{
     group::{Event, Replica, bootstrap::Standing},
@@ -42,6 +42,7 @@ struct Known {
     users_digest: u64,
     config: Option<StoredConfig>,
     agreed: AgreedSettings,
+    files: Option<RecordedFiles>,
     /// Index and term of the membership that the outbox has.
     membership: Option<(Index, Option<Term>)>,
     is_second_copy: bool,
@@ -85,6 +86,7 @@ impl Publisher {
             keys_in_flight: replica.machine().service().keys.in_flight(),
             format: replica.machine().format(),
             replicates_audit: replica.replicates_audit(),
+            records_certificates: replica.support(raftdeck_machine::Feature::CertificateRecords).is_all(),
             health: scheduler.health(),
         };
         inbox.replica_state.send_if_modified(|known| {
@@ -109,8 +111,13 @@ impl Publisher {
             inbox.users.send_replace(state.users.clone());
         }
         let config = state.placement.config();
-        if self.known.config.as_ref() != Some(config) || self.known.agreed != *state.placement.agreed() {
+        let files = state.placement.recorded_files();
+        if self.known.config.as_ref() != Some(config)
+            || self.known.files.as_ref() != files
+            || self.known.agreed != *state.placement.agreed()
+        {
             self.known.agreed.clone_from(state.placement.agreed());
+            self.known.files = files.cloned();
             self.known.config = Some(config.clone());
             self.setup.publish_config(&state.placement);
         }

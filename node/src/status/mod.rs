@@ -1,5 +1,6 @@
 //! The status of a node: one message with its state, for the console and the command line.
 
+mod capacities;
 mod file_differences;
 pub mod health;
 pub mod last_backup;

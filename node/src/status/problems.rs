@@ -2,20 +2,21 @@
 
 use std::{
     cmp::Reverse,
-    fs,
+    collections::BTreeSet,
     net::SocketAddr,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use futures_util::future::join_all;
+use raftdeck_access::Users;
 use raftdeck_diagnosis::{
     Kind,
-    disk_trend::DiskTrend,
-    node::{NodeSample, token_expires},
-    replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
-    scan::{REPORTED_MAX, Scan},
+    capacity::{Capacity, Forecast},
+    node::NodeSample,
+    queues::Scan,
+    replica::{FollowerSample, ReplicaHistory, ReplicaSample},
     waiting::{Executors, Inspection},
 };
 use raftdeck_host::clock::wall_ms;
@@ -35,15 +36,16 @@ use raftdeck_types::{
 };
 use tokio::{
     net::lookup_host,
-    task::{JoinHandle, spawn_blocking},
     time::{sleep, timeout},
 };
 
-use super::metrics::Source;
+use super::{
+    capacities::{self, DataDirectory},
+    metrics::Source,
+};
 use crate::context::NodeContext;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 const LED_QUEUES_MAX: usize = 20;
 const DAY_SECONDS: u64 = 86_400;
@@ -61,20 +63,22 @@ struct GroupReport {
     /// Those of its data, if another node leads.
     copied: Vec<Problem>,
     queues: Vec<QueueStatus>,
+    capacities: Vec<Capacity>,
 }
 
 /// Ends with the node.
 pub(crate) async fn watch(source: Source, data: PathBuf) {
     let context = &source.groups[0];
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
-    let mut set_aside = SetAside { data, bytes: 0, reading: None };
-    let mut disk_trend = DiskTrend::default();
+    let mut directory = DataDirectory::new(data);
+    let mut forecast = Forecast::default();
     let crashes = restore(context).await;
     loop {
-        let Some(sample) = node_sample(&source, set_aside.bytes().await, &crashes).await else { return };
+        let files = directory.sizes().await;
+        let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
         let mut copied = Vec::new();
         let mut found = sample.problems();
-        found.extend(disk_trend.problem(&sample, millis(context.started.elapsed())));
+        let mut table = vec![capacities::of_disk(files, sample.disk_space)];
         let mut queues = Vec::new();
         // The groups take turns, so that other work runs between them.
         for (group, kept) in source.groups.iter().zip(&mut watches) {
@@ -89,10 +93,15 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
                 copied.extend(report.copied);
             }
             queues.extend(report.queues);
+            table.extend(report.capacities);
         }
+        found.extend(forecast.problems(&table, millis(context.started.elapsed())));
+        *context.problems.capacities() = table;
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
         found.extend(super::file_differences::problems(context));
         found.extend(context.observer.counts.refusals.problems());
+        let locked_out = locked_out(&context.handle.users());
+        found.extend(context.observer.counts.refusals.credentials().problems(&locked_out, wall_ms()));
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {
             problem.node = context.node.0;
         }
@@ -117,6 +126,7 @@ async fn restore(context: &NodeContext) -> Vec<Downtime> {
     let changes = past.iter().filter_map(|record| record.problem.as_ref());
     for change in changes.filter(|change| change.problem.as_ref().is_some_and(|problem| problem.critical.is_some())) {
         tracker.restore(change, wall_ms());
+        context.observer.counts.refusals.credentials().restore(change);
     }
     past.iter().filter_map(|record| record.downtime).filter(|downtime| downtime.crashed).collect()
 }
@@ -139,6 +149,7 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
     Executors {
         names: context.book.members().into_iter().map(|member| member.name).collect(),
         handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect_set(),
+        unavailable: context.unavailable_handlers.borrow().clone(),
     }
 }
 
@@ -164,6 +175,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
         backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),
+        monitored_ms: context.problems.first_scrape.get().map_or(0, |first| millis(first.elapsed())),
         certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
         set_aside_bytes,
         reload_error: context.reloader.error(),
@@ -171,31 +183,6 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         is_removed: *context.is_removed.borrow(),
         has_faults: !context.faults.active().is_empty(),
     })
-}
-
-/// The size of the files that were set aside. A disk that hangs must not stop the diagnosis, so its answer may come in a later round.
-struct SetAside {
-    data: PathBuf,
-    bytes: u64,
-    reading: Option<JoinHandle<u64>>,
-}
-
-impl SetAside {
-    async fn bytes(&mut self) -> u64 {
-        let data = self.data.clone();
-        let reading = self.reading.get_or_insert_with(|| spawn_blocking(move || set_aside_bytes(&data)));
-        if let Ok(read) = timeout(DIRECTORY_TIMEOUT, reading).await {
-            self.bytes = read.unwrap_or(self.bytes);
-            self.reading = None;
-        }
-        self.bytes
-    }
-}
-
-fn set_aside_bytes(data: &Path) -> u64 {
-    let files = fs::read_dir(data).into_iter().flatten().flatten();
-    let set_aside = files.filter(|file| file.file_name().to_string_lossy().contains(".damaged"));
-    set_aside.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
 impl GroupWatch {
@@ -219,7 +206,6 @@ impl GroupWatch {
                 self.scan
                     .step(Inspection { jobs, executors: &executors(context), elsewhere, now_ms: wall_ms() }, &known),
             );
-            problems.extend(expiring_tokens(replica).take(REPORTED_MAX));
             if has_groups {
                 let mut busiest = context.busiest.lock().expect("no holder panics");
                 queues = named_queues(jobs, busiest.look(jobs).iter().take(LED_QUEUES_MAX));
@@ -232,16 +218,25 @@ impl GroupWatch {
         if has_groups {
             problems.iter_mut().for_each(|problem| problem.group = context.group.0);
         }
-        GroupReport { problems, copied, queues }
+        let capacities = if leads { capacities::of_group(context, replica) } else { Vec::new() };
+        GroupReport { problems, copied, queues, capacities }
     }
 }
 
-fn expiring_tokens(replica: &Replica) -> impl Iterator<Item = Problem> {
+/// The names whose certificates have all expired, unless they have a valid token or are disabled.
+fn locked_out(users: &Users) -> BTreeSet<String> {
     let now_ms = wall_ms();
-    let users = replica.machine().service().users.iter().filter(|(_, user)| !user.is_disabled);
-    users.filter_map(move |(name, user)| {
-        token_expires(name, user.tokens.iter().map(|token| token.expires_ms).max()?, now_ms)
-    })
+    let expired = users.certificates().unexpired(0).filter(|(_, certificate)| certificate.expires_ms <= now_ms);
+    let mut names = expired.map(|(name, _)| name.to_string()).collect_set();
+    for (name, _) in users.certificates().unexpired(now_ms) {
+        names.remove(name.as_str());
+    }
+    names.retain(|name| {
+        users
+            .get(name)
+            .is_none_or(|user| !user.is_disabled && user.tokens.iter().all(|token| token.expires_ms <= now_ms))
+    });
+    names
 }
 
 pub(crate) fn has_replica(context: &NodeContext) -> bool {
@@ -287,14 +282,10 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         });
     }
     sample.commit_stalled_ms = replica.progress().commit_stalled_ms();
-    let used = replica.memory_use();
-    let holder = replica.machine().service().largest_holder();
-    let group = if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
-    sample.memory = Some(MemorySample {
-        node: used.node.0,
-        percent: used.bytes.saturating_mul(100) / used.limit.max(1),
-        description: group + &used.describe(context.book.name_of(used.node), holder.as_deref()),
-    });
+    sample.voters = raft.membership().voters.iter().map(|node| node.0).collect();
+    sample.stalled = replica.progress().stalled_nodes().map(|node| node.0).collect();
+    let memory = replica.memory_use();
+    sample.refuses_for_memory_of = memory.reaches_percent(100).then_some(memory.node.0);
     sample.full_store = replica.machine().service().keys.full(context.effective_file().keys.store_bytes());
     sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
     sample

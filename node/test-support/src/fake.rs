@@ -266,6 +266,7 @@ macro_rules! services_with {
                 members(MembersRequest) -> MembersReply;
                 add_member(AddMemberRequest) -> ChangeReply;
                 remove_member(RemoveMemberRequest) -> ChangeReply;
+                check_member_change(CheckMemberChangeRequest) -> CheckMemberChangeReply;
                 transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipReply;
                 snapshot(SnapshotRequest) -> SnapshotReply;
             }

@@ -87,7 +87,7 @@ impl Node {
     }
 
     async fn remove(&self, node: u64) -> Result<wire::ChangeReply, Status> {
-        self.retry(async |mut admin| admin.remove_member(wire::RemoveMemberRequest { node }).await).await
+        self.retry(async |mut admin| admin.remove_member(wire::RemoveMemberRequest { node, force: false }).await).await
     }
 
     async fn transfer(&self, node: u64) -> Result<wire::TransferLeadershipReply, Status> {
@@ -159,6 +159,8 @@ async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
     assert_eq!(n1.admin().inject_fault(cut(9)).await.unwrap_err().message(), "n9 is not a peer of this node");
     let healed = wire::HealFaultsRequest { ids: vec![fault.id], peers: Vec::new() };
     assert_eq!(n1.admin().heal_faults(healed).await.unwrap().into_inner().healed.len(), 1);
+    // The cut may have dropped an append. A commit needs both nodes, so it shows that the new one has caught up.
+    old_client.submit(echo(), TIMEOUT).await.unwrap();
 
     let transferred = n1.transfer(2).await.unwrap();
     assert!(transferred.term > members.term);

@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode as Code
 from typing_extensions import Self
 
-from . import credentials, groups, keys_pb2
+from . import added_fields, credentials, groups, keys_pb2
 from . import jobs_pb2 as wire
 from .errors import Error as Error
 from .errors import NotDone as NotDone
@@ -252,6 +252,8 @@ class Caller:
                 # It cannot be repeated at another node, so this one must first show that it answers.
                 yield from attempt.guess.ask(pool, attempt, deadline, timeout)
                 attempt.record_reply()
+            if field := added_fields.of_request(request):
+                yield from field.check(pool, attempt, deadline, timeout)
             return (yield from attempt.send(pool, request, self._group, self._headers, deadline, timeout))
         except Failed as failed:
             self._nodes.learn(failed)

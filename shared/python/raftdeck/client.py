@@ -253,6 +253,11 @@ class Client(Caller):
         for page in (yield from self._pages(_selection([], query, "", summary=True))):
             summary.jobs += page.summary.jobs
             summary.as_of = page.summary.as_of
+            timing = page.summary.timing
+            summary.timing.examined += timing.examined
+            summary.timing.expired += timing.expired
+            summary.timing.not_due += timing.not_due
+            summary.timing.last_due_in_ms = max(summary.timing.last_due_in_ms, timing.last_due_in_ms)
             for group in page.summary.groups:
                 known = groups.setdefault((group.state, group.handler, group.pattern or group.error), group)
                 if known is not group:
@@ -402,10 +407,12 @@ class Client(Caller):
         rate_per_key: tuple[int, timedelta] | None = None,
         waiting: int | None = None,
         max_wait: timedelta | None = None,
+        max_discarded: float | None = None,
     ) -> Steps[None]:
         """Gives a queue these limits and no others. A rate is so many jobs in a time.
 
         A wait beyond `max_wait`, by default five minutes, is reported as a problem. Zero stands for no limit.
+        `max_discarded` is the share of the jobs, from 0 to 1, that may be discarded without being a problem.
         """
         limits = wire.QueueLimits(queue=queue, running=running, running_per_key=running_per_key, waiting=waiting)
         for given, field in ((rate, limits.rate), (rate_per_key, limits.rate_per_key)):
@@ -413,6 +420,10 @@ class Client(Caller):
                 field.jobs, field.period_ms = given[0], round(given[1].total_seconds() * 1000)
         if max_wait is not None:
             limits.max_wait_ms = round(max_wait.total_seconds() * 1000)
+        if max_discarded is not None:
+            if not 0 <= max_discarded <= 1:
+                raise ValueError(f"expected max_discarded from 0 to 1, got {max_discarded}")
+            limits.max_discarded_ppm = round(max_discarded * 1_000_000)
         yield self._ask(wire.SetLimitsRequest(limits=limits))
 
     @blocking

@@ -266,7 +266,7 @@ class SessionCall(_message.Message):
     def __init__(self, id: _Optional[int] = ..., seq: _Optional[int] = ...) -> None: ...
 
 class NewJob(_message.Message):
-    __slots__ = ("handler", "queue", "payload", "priority", "run_at_ms", "delay_ms", "max_attempts", "timeout_ms", "retry_delay_ms", "idempotency_key", "unique", "after", "events", "key", "weight", "expires_ms", "needs", "batch", "suspended", "fence", "allow_unknown_handler")
+    __slots__ = ("handler", "queue", "payload", "priority", "run_at_ms", "delay_ms", "max_attempts", "timeout_ms", "retry_delay_ms", "idempotency_key", "unique", "after", "events", "key", "weight", "expires_ms", "needs", "batch", "suspended", "fence", "allow_unknown_handler", "retry_of")
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
@@ -288,6 +288,7 @@ class NewJob(_message.Message):
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     ALLOW_UNKNOWN_HANDLER_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OF_FIELD_NUMBER: _ClassVar[int]
     handler: str
     queue: str
     payload: bytes
@@ -309,7 +310,8 @@ class NewJob(_message.Message):
     suspended: bool
     fence: Fence
     allow_unknown_handler: bool
-    def __init__(self, handler: _Optional[str] = ..., queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., delay_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., after: _Optional[_Iterable[_Union[After, _Mapping]]] = ..., events: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., suspended: _Optional[bool] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ..., allow_unknown_handler: _Optional[bool] = ...) -> None: ...
+    retry_of: int
+    def __init__(self, handler: _Optional[str] = ..., queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., delay_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., after: _Optional[_Iterable[_Union[After, _Mapping]]] = ..., events: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., suspended: _Optional[bool] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ..., allow_unknown_handler: _Optional[bool] = ..., retry_of: _Optional[int] = ...) -> None: ...
 
 class Fence(_message.Message):
     __slots__ = ("lock", "token")
@@ -818,22 +820,22 @@ class SetScheduleRequest(_message.Message):
     def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., replace: _Optional[bool] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
 
 class ChangeScheduleRequest(_message.Message):
-    __slots__ = ("name", "pause", "resume", "remove", "backfill", "run", "session")
+    __slots__ = ("name", "pause", "resume", "remove", "backfill", "session", "run")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PAUSE_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
     REMOVE_FIELD_NUMBER: _ClassVar[int]
     BACKFILL_FIELD_NUMBER: _ClassVar[int]
-    RUN_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
     name: str
     pause: str
     resume: bool
     remove: bool
     backfill: TimeRange
-    run: bool
     session: SessionCall
-    def __init__(self, name: _Optional[str] = ..., pause: _Optional[str] = ..., resume: _Optional[bool] = ..., remove: _Optional[bool] = ..., backfill: _Optional[_Union[TimeRange, _Mapping]] = ..., run: _Optional[bool] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    run: bool
+    def __init__(self, name: _Optional[str] = ..., pause: _Optional[str] = ..., resume: _Optional[bool] = ..., remove: _Optional[bool] = ..., backfill: _Optional[_Union[TimeRange, _Mapping]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., run: _Optional[bool] = ...) -> None: ...
 
 class TimeRange(_message.Message):
     __slots__ = ("from_ms", "until_ms")
@@ -940,7 +942,7 @@ class EventReply(_message.Message):
     def __init__(self, waiting: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
 
 class QueueLimits(_message.Message):
-    __slots__ = ("queue", "running", "rate", "running_per_key", "rate_per_key", "waiting", "max_wait_ms")
+    __slots__ = ("queue", "running", "rate", "running_per_key", "rate_per_key", "waiting", "max_wait_ms", "max_discarded_ppm")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
@@ -948,6 +950,7 @@ class QueueLimits(_message.Message):
     RATE_PER_KEY_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_DISCARDED_PPM_FIELD_NUMBER: _ClassVar[int]
     queue: str
     running: int
     rate: Rate
@@ -955,7 +958,8 @@ class QueueLimits(_message.Message):
     rate_per_key: Rate
     waiting: int
     max_wait_ms: int
-    def __init__(self, queue: _Optional[str] = ..., running: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., running_per_key: _Optional[int] = ..., rate_per_key: _Optional[_Union[Rate, _Mapping]] = ..., waiting: _Optional[int] = ..., max_wait_ms: _Optional[int] = ...) -> None: ...
+    max_discarded_ppm: int
+    def __init__(self, queue: _Optional[str] = ..., running: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., running_per_key: _Optional[int] = ..., rate_per_key: _Optional[_Union[Rate, _Mapping]] = ..., waiting: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_discarded_ppm: _Optional[int] = ...) -> None: ...
 
 class Rate(_message.Message):
     __slots__ = ("jobs", "period_ms")
@@ -1090,16 +1094,30 @@ class ListReply(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., applied: _Optional[int] = ..., more: _Optional[bool] = ..., next_before: _Optional[int] = ..., discarded: _Optional[int] = ..., summary: _Optional[_Union[JobSummary, _Mapping]] = ..., next_before_ms: _Optional[int] = ..., scanned: _Optional[int] = ..., unavailable_groups: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class JobSummary(_message.Message):
-    __slots__ = ("jobs", "groups", "incomplete", "as_of")
+    __slots__ = ("jobs", "groups", "incomplete", "as_of", "timing")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
+    TIMING_FIELD_NUMBER: _ClassVar[int]
     jobs: int
     groups: _containers.RepeatedCompositeFieldContainer[JobGroup]
     incomplete: bool
     as_of: str
-    def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., as_of: _Optional[str] = ...) -> None: ...
+    timing: JobTiming
+    def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., as_of: _Optional[str] = ..., timing: _Optional[_Union[JobTiming, _Mapping]] = ...) -> None: ...
+
+class JobTiming(_message.Message):
+    __slots__ = ("examined", "expired", "not_due", "last_due_in_ms")
+    EXAMINED_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
+    NOT_DUE_FIELD_NUMBER: _ClassVar[int]
+    LAST_DUE_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    examined: int
+    expired: int
+    not_due: int
+    last_due_in_ms: int
+    def __init__(self, examined: _Optional[int] = ..., expired: _Optional[int] = ..., not_due: _Optional[int] = ..., last_due_in_ms: _Optional[int] = ...) -> None: ...
 
 class JobGroup(_message.Message):
     __slots__ = ("state", "handler", "error", "jobs", "newest", "pattern")

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
+from google.protobuf.wrappers_pb2 import BoolValue
 from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
@@ -49,6 +50,9 @@ METHODS = {
 }
 # The request has no fields, and those of the reply are not needed.
 METHODS[Empty.DESCRIPTOR.full_name] = Method("/raftdeck.v1.Admin/Members", Empty.FromString, is_stream=False)
+# The package has no messages of the service `Admin`, so another one without content stands for this request.
+STATUS = BoolValue()
+METHODS[STATUS.DESCRIPTOR.full_name] = Method("/raftdeck.v1.Admin/Status", Empty.FromString, is_stream=False)
 
 
 @dataclass

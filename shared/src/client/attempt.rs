@@ -8,7 +8,7 @@ use tonic::Status;
 use super::{
     Channel, LEADER_HEADER,
     guess::Ask,
-    never_sent,
+    is_from_other_cluster, never_sent,
     routes::{Route, Routes, header},
     search,
 };
@@ -126,6 +126,9 @@ impl Attempt {
     pub(super) fn record_failure(&self, status: &Status) {
         let was_guess = self.routes.guessed() == self.address;
         self.routes.leave(&self.address);
+        if is_from_other_cluster(status) {
+            self.routes.record_foreign(&self.address, status);
+        }
         if was_guess && never_sent(status) {
             search::begin(&self.routes, Ask::All);
         }

@@ -69,6 +69,26 @@ impl BulkAction {
         }
     }
 
+    /// Narrows a query to all those of its jobs to which this action applies. Unlike [`BulkAction::selection`], it assumes no state.
+    ///
+    /// # Errors
+    /// The query is empty, or the action applies to none of its states.
+    #[doc(hidden)]
+    pub fn among(self, query: Query) -> Result<Query, BulkError> {
+        if query.is_empty() {
+            return Err(BulkError::EmptyQuery);
+        }
+        let chosen = query.states();
+        let mut states = self.states();
+        states.retain(|state| chosen.contains(state));
+        match chosen.first() {
+            // Its conditions contradict each other, and must go on doing so.
+            None => Ok(query),
+            Some(&state) if states.is_empty() => Err(BulkError::WrongState { action: self, state }),
+            Some(_) => Ok(Query::default().in_states(&states).and(query.in_any_state())),
+        }
+    }
+
     /// Such as `cancelled`.
     #[must_use]
     pub fn participle(self) -> &'static str {
@@ -82,7 +102,10 @@ impl BulkAction {
         }
     }
 
-    fn states(self) -> Vec<JobState> {
+    /// The states of the jobs to which it applies.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn states(self) -> Vec<JobState> {
         match self {
             BulkAction::Suspend => vec![JobState::Scheduled, JobState::Available, JobState::Retryable],
             BulkAction::Unsuspend => vec![JobState::Suspended],

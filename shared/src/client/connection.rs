@@ -19,6 +19,7 @@ use super::{
     token::{Bearer, Channel},
 };
 use crate::{
+    cluster::check_name,
     ids::NodeId,
     task,
     wire::{ProblemCause, admin_client::AdminClient, jobs_client::JobsClient},
@@ -42,7 +43,7 @@ impl Credentials {
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
-        Ok(Connector::new(self, address, Dial::default())?.channel())
+        Ok(Connector::new(self, None, address, Dial::default())?.channel())
     }
 
     /// As [`Credentials::channel`]. With TLS, only this node is accepted at the other end.
@@ -50,7 +51,7 @@ impl Credentials {
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
     pub fn channel_to_node(&self, address: &str, node: NodeId) -> Result<Channel, ClientError> {
-        Ok(Connector::new(self, address, Dial::default().to(node, true))?.channel())
+        Ok(Connector::new(self, None, address, Dial::default().to(node, true))?.channel())
     }
 
     /// Connects now. Also returns the round trip to the node, unless it is on loopback.
@@ -58,7 +59,16 @@ impl Credentials {
     /// # Errors
     /// Has the probable cause.
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
-        let mut connector = Connector::new(self, address, dial).map_err(|error| {
+        self.connect_to_cluster(None, address, dial).await
+    }
+
+    pub(super) async fn connect_to_cluster(
+        &self,
+        cluster_id: Option<&str>,
+        address: &str,
+        dial: Dial,
+    ) -> Result<(Channel, Option<Duration>), NotConnected> {
+        let mut connector = Connector::new(self, cluster_id, address, dial).map_err(|error| {
             let is_unusable = matches!(self, Credentials::Unusable(_));
             NotConnected::new(
                 if is_unusable { ProblemCause::Certificate } else { ProblemCause::UnknownName },
@@ -73,8 +83,9 @@ impl Credentials {
 }
 
 /// Makes the connections of a channel.
-struct Connector {
+pub(super) struct Connector {
     credentials: Credentials,
+    headers: Bearer,
     endpoint: Endpoint,
     dial: Dial,
     /// A connection that is open already.
@@ -82,7 +93,12 @@ struct Connector {
 }
 
 impl Connector {
-    fn new(credentials: &Credentials, address: &str, dial: Dial) -> Result<Connector, ClientError> {
+    pub(super) fn new(
+        credentials: &Credentials,
+        cluster_id: Option<&str>,
+        address: &str,
+        dial: Dial,
+    ) -> Result<Connector, ClientError> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| ClientError::Refused {
             code: Code::InvalidArgument,
             message: format!("address {address:?}: {e}"),
@@ -90,19 +106,26 @@ impl Connector {
         if let Credentials::Unusable(why) = credentials {
             return Err(ClientError::Refused { code: Code::Unauthenticated, message: why.clone() });
         }
+        let mut headers =
+            if let Credentials::Tls { token, .. } = credentials { token.clone() } else { Bearer::default() };
+        if let Some(id) = cluster_id {
+            check_name("cluster_id", id)
+                .map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
+            headers.cluster_id = Some(id.parse().expect("a name is ASCII"));
+        }
         let endpoint = endpoint.http2_keep_alive_interval(dial.silent_max).keep_alive_timeout(dial.silent_max);
         Ok(Connector {
             credentials: credentials.clone(),
+            headers,
             endpoint: endpoint.keep_alive_while_idle(true),
             dial,
             first: None,
         })
     }
 
-    fn channel(self) -> Channel {
-        let token =
-            if let Credentials::Tls { token, .. } = &self.credentials { token.clone() } else { Bearer::default() };
-        Channel::new(self.endpoint.clone().connect_with_connector_lazy(self), token)
+    pub(super) fn channel(self) -> Channel {
+        let headers = self.headers.clone();
+        Channel::new(self.endpoint.clone().connect_with_connector_lazy(self), headers)
     }
 
     /// With the certificate of now.

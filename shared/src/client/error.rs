@@ -4,6 +4,7 @@ use thiserror::Error;
 use tonic::{Code, Status};
 
 use super::NotConnected;
+use crate::calls::CLUSTER_HEADER;
 
 pub use crate::calls::{LEADER_HEADER, MEMBERS_HEADER, SESSION_HEADER};
 
@@ -60,12 +61,19 @@ pub fn refusal(status: &Status) -> Option<String> {
     }
     match status.code() {
         Code::Unauthenticated | Code::PermissionDenied => Some(status.message().to_owned()),
+        Code::FailedPrecondition if is_from_other_cluster(status) => Some(status.message().to_owned()),
         _ => None,
     }
 }
 
-/// Whether there was no connection, so that the node cannot have seen the request.
+/// Whether a node has refused a call because the client expects another cluster.
+#[must_use]
+pub fn is_from_other_cluster(status: &Status) -> bool {
+    status.metadata().contains_key(CLUSTER_HEADER)
+}
+
+/// Whether there was no connection to a node of the cluster, so that none can have seen the request.
 #[must_use]
 pub fn never_sent(status: &Status) -> bool {
-    NotConnected::in_status(status).is_some()
+    NotConnected::in_status(status).is_some() || is_from_other_cluster(status)
 }

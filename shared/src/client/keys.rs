@@ -17,9 +17,9 @@ use tonic::{
 };
 
 use super::{
-    Channel, ClientError, Credentials,
+    Channel, ClientError, ClusterCredentials, Credentials,
     attempt::Attempt,
-    describe, never_sent,
+    describe, is_from_other_cluster, never_sent,
     requester::{ATTEMPT_MAX, Repeat, is_undecided},
     routes::{Purpose, Route, Routes},
 };
@@ -152,6 +152,13 @@ impl Keys {
     /// # Errors
     /// There is no address, or one is malformed.
     pub fn new(credentials: &Credentials, addresses: impl IntoIterator<Item = String>) -> Result<Keys, ClientError> {
+        Keys::of_cluster(&credentials.clone().into(), addresses)
+    }
+
+    pub(super) fn of_cluster(
+        credentials: &ClusterCredentials,
+        addresses: impl IntoIterator<Item = String>,
+    ) -> Result<Keys, ClientError> {
         let routes = Routes::new(addresses.into_iter().collect(), credentials.clone(), Purpose::Keys)?;
         for address in routes.addresses() {
             routes.lock().route(&address)?;
@@ -368,6 +375,7 @@ impl Keys {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
+        let mut foreign_node = None;
         loop {
             let route = if self.is_guess_new_or_slow() { self.answering_node().await? } else { self.routes.next()? };
             let mut attempt = Attempt::new(&self.routes, &route, NODE_TIMEOUT);
@@ -400,10 +408,14 @@ impl Keys {
             }
             // Even a refusal may concern only this node.
             attempt.record_failure(&status);
+            if is_from_other_cluster(&status) {
+                foreign_node = Some(format!("{}: {}", route.address, describe(&status)));
+            }
             let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
             match never_sent(&status) || has_no_leader || (needs_login && is_undecided(&status)) {
                 true if may_retry => failures += 1,
-                true => return Err(ClientError::NotDone(describe(&status))),
+                true if has_no_leader => return Err(ClientError::NotDone(describe(&status))),
+                true => return Err(ClientError::NotDone(foreign_node.unwrap_or_else(|| describe(&status)))),
                 false if is_undecided(&status) => return Err(ClientError::Unknown(describe(&status))),
                 false => return Err(ClientError::refused(&status)),
             }
@@ -421,6 +433,8 @@ impl Keys {
                 let mut attempt = Attempt::new(&self.routes, &route, ATTEMPT_MAX);
                 match attempt.ask_who_leads(route.channel.clone()).await {
                     Ok(()) => return Ok(route),
+                    // The request itself will be refused too, and its error then names the other cluster.
+                    Err(status) if is_from_other_cluster(&status) => return Ok(route),
                     Err(status) => attempt.record_failure(&status),
                 }
             }
@@ -440,7 +454,7 @@ impl Keys {
         let request = pb::AuthPasswordRequest { name: name.into(), password: password.into() };
         let token = match attempt.reply(pin!(AuthClient::new(node).authenticate(request))).await {
             Ok(reply) => reply.into_inner().token.parse().ok(),
-            Err(status) if is_optional && status.code() == Code::FailedPrecondition => None,
+            Err(status) if is_optional && status.code() == Code::FailedPrecondition && !never_sent(&status) => None,
             Err(status) if status.code() == Code::InvalidArgument => {
                 return Err(Status::unauthenticated(status.message()));
             }

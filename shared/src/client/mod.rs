@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use self::{
+    added_fields::AddedField,
     groups::{NO_GROUP, Router},
     requester::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
     routes::{Purpose, Route, Routes},
@@ -32,10 +33,12 @@ use crate::{
     wire::{self, jobs_client::JobsClient},
 };
 
+mod added_fields;
 mod attempt;
 mod bulk;
 mod call_stream;
 mod claims;
+mod cluster_credentials;
 mod config;
 mod connection;
 mod credentials;
@@ -63,13 +66,21 @@ mod sessions;
 mod shares;
 mod token;
 
+#[doc(hidden)]
+pub use self::{
+    added_fields::check_fields,
+    requester::{AttemptListener, error_of_attempt},
+    sessions::SessionPool,
+};
 pub use self::{
     bulk::{BulkAction, BulkError},
+    cluster_credentials::ClusterCredentials,
     connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
     credentials::{ALPN, Credentials},
     dial::Dial,
     error::{
-        ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent, refusal,
+        ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, is_from_other_cluster,
+        never_sent, refusal,
     },
     forward::FORWARD_BYTES_MAX,
     keys::{KeyRange, Keys},
@@ -78,11 +89,6 @@ pub use self::{
     not_connected::NotConnected,
     pipelines::Revived,
     token::Channel,
-};
-#[doc(hidden)]
-pub use self::{
-    requester::{AttemptListener, error_of_attempt},
-    sessions::SessionPool,
 };
 
 /// Longest time that a claim waits for a job.
@@ -141,7 +147,11 @@ impl Client {
         credentials: Credentials,
         addresses: impl IntoIterator<Item = String>,
     ) -> Result<Client, ClientError> {
-        let routes = Routes::new(addresses.into_iter().collect(), credentials, Purpose::Jobs)?;
+        ClusterCredentials::from(credentials).client(addresses)
+    }
+
+    fn of_cluster(credentials: ClusterCredentials, addresses: Vec<String>) -> Result<Client, ClientError> {
+        let routes = Routes::new(addresses, credentials, Purpose::Jobs)?;
         Ok(Client {
             requester: Requester::new(routes),
             sessions: Arc::default(),
@@ -335,7 +345,10 @@ impl Client {
         session: wire::SessionCall,
     ) -> Result<O::Reply, Status> {
         *request.session() = Some(session);
-        let outcome = route.calls.call(self.requester.routes.group, request.into_call()).await?;
+        let request = request.into_call();
+        let group = self.requester.routes.group;
+        route.release.admit(AddedField::of_call(&request), group).await?;
+        let outcome = route.calls.call(group, request).await?;
         O::reply(outcome).ok_or_else(|| Status::unknown("the node replied to another operation"))
     }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Client, ClientError, admin,
+    Client, ClientError,
+    added_fields::{AddedField, NodeRelease},
+    admin,
     requester::{Deadline, Repeat},
     routes::Route,
     token::Channel,
@@ -42,13 +44,34 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
     }
 
-    /// Begins to remove a member.
+    /// Begins to remove a member. The leader refuses if too few voters respond to commit that.
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
-        let request = wire::RemoveMemberRequest { node };
+        let request = wire::RemoveMemberRequest { node, force: false };
         self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
+    }
+
+    /// Begins to remove a member, even if the cluster then commits nothing until more voters return.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn force_remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
+        let request = wire::RemoveMemberRequest { node, force: true };
+        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
+    }
+
+    /// Asks the leader whether it would add or remove a member.
+    ///
+    /// # Errors
+    /// Those of the change itself.
+    pub async fn check_member_change(
+        &self,
+        request: wire::CheckMemberChangeRequest,
+        timeout: Duration,
+    ) -> Result<wire::CheckMemberChangeReply, ClientError> {
+        self.ask(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).check_member_change(r).await }).await
     }
 
     /// Transfers leadership to another node.
@@ -73,8 +96,22 @@ impl Client {
         change: wire::place_request::Change,
         timeout: Duration,
     ) -> Result<wire::PlaceReply, ClientError> {
-        let request = wire::PlaceRequest { change: Some(change) };
+        let request = wire::PlaceRequest { change: Some(change), force: false };
         self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await }).await
+    }
+
+    /// Asks the leader whether it would change the placement table.
+    ///
+    /// # Errors
+    /// Those of [`Client::place`].
+    pub async fn check_place(
+        &self,
+        change: wire::place_request::Change,
+        timeout: Duration,
+    ) -> Result<wire::CheckPlaceReply, ClientError> {
+        let request = wire::PlaceRequest { change: Some(change), force: false };
+        let check = |c, r| async move { GroupsClient::new(c).check_place(r).await };
+        self.ask(timeout, Repeat::Allowed, request, check).await
     }
 
     /// Takes the first step to continue a group that has lost its quorum.
@@ -99,6 +136,39 @@ impl Client {
         self.ask(timeout, Repeat::Allowed, wire::UsersRequest {}, users).await
     }
 
+    /// Adds certificates to the list of who has access. The timeout applies to each batch.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    #[doc(hidden)]
+    pub async fn record_certificates(
+        &self,
+        certificates: &[wire::ClientCertificate],
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        for batch in certificates.chunks(crate::issuer::RECORDED_AT_ONCE_MAX) {
+            let request = wire::RecordCertificatesRequest { certificates: batch.to_vec() };
+            let record = |c, r| async move { AccessClient::new(c).record_certificates(r).await };
+            self.ask(timeout, Repeat::Allowed, request, record).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks the leader whether it would accept a change of a user.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    #[doc(hidden)]
+    pub async fn check_user_change(
+        &self,
+        request: wire::ChangeUserRequest,
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        let request = wire::CheckUserChangeRequest { request: Some(request) };
+        let check = |c, r| async move { AccessClient::new(c).check_user_change(r).await };
+        self.ask(timeout, Repeat::Allowed, request, check).await.map(drop)
+    }
+
     /// Changes a user or its tokens.
     ///
     /// # Errors
@@ -108,8 +178,12 @@ impl Client {
         request: wire::ChangeUserRequest,
         timeout: Duration,
     ) -> Result<wire::ChangeUserReply, ClientError> {
-        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { AccessClient::new(c).change_user(r).await })
-            .await
+        let field = AddedField::of_user_change(&request);
+        let change = |channel: Channel, request| async move {
+            NodeRelease::new(channel.clone()).admit(field, self.requester.routes.group).await?;
+            AccessClient::new(channel).change_user(request).await
+        };
+        self.ask(timeout, Repeat::Forbidden, request, change).await
     }
 
     /// Asks the leader. Each attempt has a connection of its own: on one that has just broken, a change could get lost

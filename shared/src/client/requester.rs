@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    NotConnected,
+    NotConnected, added_fields,
     attempt::Attempt,
-    error::{ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, never_sent},
+    error::{ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, is_from_other_cluster, never_sent},
     routes::{Route, Routes},
 };
 use crate::wire::ProblemCause;
@@ -93,7 +93,7 @@ enum Verdict {
     NotLeader,
     /// Not done: the cluster has reached a limit, such as that of unfinished jobs.
     Full,
-    /// Not sent: there was no connection.
+    /// Not sent: there was no connection to a node of this cluster.
     NotSent,
     /// It may have been done, or may be done later.
     Unknown,
@@ -111,7 +111,7 @@ fn status_of_proxy(status: &Status) -> Option<u16> {
 }
 
 /// Whether a proxy has not passed the request on, and would refuse it again.
-fn is_refusal_of_proxy(status: &Status) -> bool {
+pub(super) fn is_refusal_of_proxy(status: &Status) -> bool {
     matches!(status_of_proxy(status), Some(401 | 403 | 404 | 413))
 }
 
@@ -119,6 +119,7 @@ impl Verdict {
     fn of(status: &Status, repeat: Repeat) -> Verdict {
         match status.code() {
             _ if is_refusal_of_proxy(status) => Verdict::Refused,
+            Code::FailedPrecondition if is_from_other_cluster(status) => Verdict::NotSent,
             Code::FailedPrecondition => Verdict::NotLeader,
             // For an operation on jobs, another leader replaced its entry. A change of the cluster was decided against.
             Code::Aborted if repeat == Repeat::Allowed => Verdict::NotLeader,
@@ -353,7 +354,11 @@ impl Attempts<'_> {
                 Ok(PAUSE_FULL)
             }
             Verdict::NotSent => {
-                let cause = NotConnected::in_status(status).map(|failure| failure.cause);
+                let cause = if is_from_other_cluster(status) {
+                    Some(ProblemCause::OtherCluster)
+                } else {
+                    NotConnected::in_status(status).map(|failure| failure.cause)
+                };
                 if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
                     && (was_redirected || self.obstacle.is_none())
                 {
@@ -380,6 +385,7 @@ impl Attempts<'_> {
             Verdict::Refused
                 if self.maybe_done
                     && (matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+                        || added_fields::is_refusal(status)
                         || is_refusal_of_proxy(status)) =>
             {
                 Err(Failed::Final(ClientError::Unknown(format!(

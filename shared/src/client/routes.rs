@@ -12,9 +12,11 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
+    added_fields::NodeRelease,
     call_stream::{CallStream, Whose},
+    cluster_credentials::ClusterCredentials,
     credentials::Credentials,
-    error::{ClientError, LEADER_HEADER, MEMBERS_HEADER},
+    error::{ClientError, LEADER_HEADER, MEMBERS_HEADER, describe},
     guess::Guess,
     token::Channel,
 };
@@ -34,6 +36,7 @@ pub(super) struct Route {
     pub(super) channel: Channel,
     pub(super) calls: CallStream,
     pub(super) forwarded: CallStream,
+    pub(super) release: NodeRelease,
 }
 
 /// Whom the routes serve.
@@ -58,11 +61,13 @@ pub(super) struct Routes {
 
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    credentials: Credentials,
+    credentials: ClusterCredentials,
     pub(super) addresses: Vec<String>,
     /// The addresses that the members advertise.
     members: Vec<String>,
     open: BTreeMap<String, Route>,
+    /// The addresses at which a node of another cluster was logged.
+    reported_foreign: BTreeSet<Arc<str>>,
     guesses: BTreeMap<GroupId, Guess>,
     /// The first guess for another group.
     pub(super) last_confirmed: Option<Arc<str>>,
@@ -73,18 +78,17 @@ pub(super) struct Known {
 impl Routes {
     pub(super) fn new(
         addresses: Vec<String>,
-        credentials: Credentials,
+        mut credentials: ClusterCredentials,
         purpose: Purpose,
     ) -> Result<Routes, ClientError> {
         if addresses.is_empty() {
             return Err(ClientError::NotDone("expected the address of at least one node".into()));
         }
-        let credentials = match (&credentials, addresses[0].rsplit_once(':')) {
-            (Credentials::Tls { forwarded_by: None, .. }, Some((host, _))) => {
-                credentials.forwarded_by(host.trim_matches(['[', ']']))
-            }
-            _ => credentials,
-        };
+        if let Credentials::Tls { forwarded_by: None, .. } = credentials.unbound()
+            && let Some((host, _)) = addresses[0].rsplit_once(':')
+        {
+            credentials.credentials = credentials.credentials.forwarded_by(host.trim_matches(['[', ']']));
+        }
         let known = Known { credentials, addresses, ..Known::default() };
         Ok(Routes { group: GroupId::FIRST, purpose, known: Arc::new(Mutex::new(known)), count: Arc::default() })
     }
@@ -171,6 +175,19 @@ impl Routes {
         }
     }
 
+    /// Records that a node of another cluster has refused a call.
+    pub(super) fn record_foreign(&self, address: &Arc<str>, refusal: &Status) {
+        let mut known = self.lock();
+        // The name may soon lead to the right node, while this connection would stay with the wrong one.
+        known.open.remove(&**address);
+        let is_new = known.reported_foreign.insert(Arc::clone(address));
+        drop(known);
+        // A worker retries without end, and may have logged only that its cluster is down.
+        if is_new {
+            tracing::warn!("{address} is skipped: {}", describe(refusal));
+        }
+    }
+
     /// Records the members and the leader that a refusal names.
     pub(super) fn learn_members(&self, status: &Status) {
         let members = header(status, MEMBERS_HEADER);
@@ -217,7 +234,8 @@ impl Known {
         }
         let channel = self.credentials.channel(address)?;
         let [calls, forwarded] = [Whose::Own, Whose::Forwarded].map(|whose| CallStream::new(channel.clone(), whose));
-        let route = Route { address: address.into(), channel, calls, forwarded };
+        let release = NodeRelease::new(channel.clone());
+        let route = Route { address: address.into(), channel, calls, forwarded, release };
         self.open.insert(address.to_owned(), route.clone());
         Ok(route)
     }

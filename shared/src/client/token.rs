@@ -1,4 +1,4 @@
-//! Sends the token of a client with each of its calls.
+//! Sends the token of a client, and the id of its cluster, with each of its calls.
 
 use tonic::{
     Request, Status,
@@ -6,12 +6,17 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
 };
 
+use crate::calls::CLUSTER_HEADER;
+
 /// A connection to a node.
 pub type Channel = InterceptedService<tonic::transport::Channel, Bearer>;
 
-/// The header `authorization`, if the client has a token. `Debug` does not show it.
+/// The headers of every call. `Debug` does not show the token.
 #[derive(Clone, Debug, Default)]
-pub struct Bearer(Option<AsciiMetadataValue>);
+pub struct Bearer {
+    authorization: Option<AsciiMetadataValue>,
+    pub(super) cluster_id: Option<AsciiMetadataValue>,
+}
 
 impl Bearer {
     pub(super) fn new(token: &str) -> Result<Bearer, String> {
@@ -19,14 +24,17 @@ impl Bearer {
         let mut value: AsciiMetadataValue =
             value.map_err(|_| "expected a token of printable characters in one line")?;
         value.set_sensitive(true);
-        Ok(Bearer(Some(value)))
+        Ok(Bearer { authorization: Some(value), cluster_id: None })
     }
 }
 
 impl Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.0 {
+        if let Some(value) = &self.authorization {
             request.metadata_mut().insert("authorization", value.clone());
+        }
+        if let Some(value) = &self.cluster_id {
+            request.metadata_mut().insert(CLUSTER_HEADER, value.clone());
         }
         Ok(request)
     }

@@ -44,14 +44,21 @@ pub struct SettingDifference {
 /// See [`ClusterSettings::agreed`].
 struct Vote<'a> {
     files: &'a [&'a ClusterSettings],
+    /// See [`ClusterSettings::agreed_by_edit`].
+    unedited: &'a [&'a ClusterSettings],
     majority: usize,
     current: Option<&'a ClusterSettings>,
 }
 
 impl Vote<'_> {
     fn decided<T: PartialEq>(&self, value_of: impl Fn(&ClusterSettings) -> T) -> Option<T> {
-        let values = || self.files.iter().map(|file| value_of(file));
-        let of_majority = values().find(|value| values().filter(|other| other == value).count() >= self.majority);
+        let count =
+            |files: &[&ClusterSettings], value: &T| files.iter().filter(|file| value_of(file) == *value).count();
+        let wins = |value: &T| {
+            let votes = count(self.files, value);
+            votes >= self.majority && votes > count(self.unedited, value)
+        };
+        let of_majority = self.files.iter().map(|file| value_of(file)).find(wins);
         of_majority.or_else(|| self.current.map(&value_of))
     }
 
@@ -147,7 +154,20 @@ impl ClusterSettings {
         voters: usize,
         current: Option<&ClusterSettings>,
     ) -> Option<ClusterSettings> {
-        let vote = Vote { files, majority: voters / 2 + 1, current };
+        ClusterSettings::agreed_by_edit(files, &[], voters, current)
+    }
+
+    /// As [`ClusterSettings::agreed`], but a value wins only if at least one file was edited to it. `unedited` has, for some of the
+    /// `files`, the values that are no edits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agreed_by_edit(
+        files: &[&ClusterSettings],
+        unedited: &[&ClusterSettings],
+        voters: usize,
+        current: Option<&ClusterSettings>,
+    ) -> Option<ClusterSettings> {
+        let vote = Vote { files, unedited, majority: voters / 2 + 1, current };
         if files.len() < vote.majority {
             return None;
         }

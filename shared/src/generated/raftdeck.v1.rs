@@ -21,9 +21,40 @@ pub struct Grant {
 pub struct UsersRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UsersReply {
+    /// by name
     #[prost(message, repeated, tag = "1")]
     pub users: ::prost::alloc::vec::Vec<User>,
+    /// The unexpired certificates that were issued or presented, by name. One has its own role, unless a user has its name.
+    #[prost(message, repeated, tag = "2")]
+    pub certificates: ::prost::alloc::vec::Vec<ClientCertificate>,
+    /// the CAs that the leader trusts
+    #[prost(fixed32, repeated, tag = "3")]
+    pub trusted_issuers: ::prost::alloc::vec::Vec<u32>,
+    #[prost(enumeration = "CertificateRecording", tag = "4")]
+    pub recording: i32,
 }
+/// Stands for all certificates with this name, role and issuer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientCertificate {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// empty: it has none, and works only at the etcd port
+    #[prost(string, tag = "2")]
+    pub role: ::prost::alloc::string::String,
+    /// unix time
+    #[prost(uint64, tag = "3")]
+    pub expires_ms: u64,
+    /// with a role: the id of its CA, as in `trusted_issuers`
+    #[prost(fixed32, tag = "4")]
+    pub issuer: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordCertificatesRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub certificates: ::prost::alloc::vec::Vec<ClientCertificate>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordCertificatesReply {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct User {
     #[prost(string, tag = "1")]
@@ -87,6 +118,44 @@ pub struct ChangeUserReply {
     /// these members may not know of the change yet
     #[prost(string, repeated, tag = "70")]
     pub unconfirmed_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckUserChangeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<ChangeUserRequest>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckUserChangeReply {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CertificateRecording {
+    /// a member may run an older release, so certificates may be missing
+    AwaitsUpgrade = 0,
+    Active = 1,
+    /// the limit of names is reached, so certificates may be missing
+    Full = 2,
+}
+impl CertificateRecording {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::AwaitsUpgrade => "CERTIFICATE_RECORDING_AWAITS_UPGRADE",
+            Self::Active => "CERTIFICATE_RECORDING_ACTIVE",
+            Self::Full => "CERTIFICATE_RECORDING_FULL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CERTIFICATE_RECORDING_AWAITS_UPGRADE" => Some(Self::AwaitsUpgrade),
+            "CERTIFICATE_RECORDING_ACTIVE" => Some(Self::Active),
+            "CERTIFICATE_RECORDING_FULL" => Some(Self::Full),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod access_client {
@@ -195,6 +264,26 @@ pub mod access_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/ChangeUser", request.into_request()).await
         }
+        /// A dry run: fails if `ChangeUser` would refuse the request, and changes nothing.
+        pub async fn check_user_change(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckUserChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckUserChangeReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/CheckUserChange", request.into_request()).await
+        }
+        /// Adds certificates to the reply of `Users`. It changes no right, and may be repeated. Nodes call it for what clients present.
+        pub async fn record_certificates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecordCertificatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordCertificatesReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/RecordCertificates", request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -219,6 +308,26 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::ChangeUserRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeUserReply>, tonic::Status>;
+        /// A dry run: fails if `ChangeUser` would refuse the request, and changes nothing.
+        async fn check_user_change(
+            &self,
+            request: tonic::Request<super::CheckUserChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckUserChangeReply>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
+        /// Adds certificates to the reply of `Users`. It changes no right, and may be repeated. Nodes call it for what clients present.
+        async fn record_certificates(
+            &self,
+            request: tonic::Request<super::RecordCertificatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordCertificatesReply>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
     }
     #[derive(Debug)]
     pub struct AccessServer<T> {
@@ -305,6 +414,14 @@ pub mod access_server {
                 }
                 "/raftdeck.v1.Access/ChangeUser" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::change_user(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Access/CheckUserChange" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::check_user_change(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Access/RecordCertificates" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::record_certificates(service, request))
                         .serve(unary, req)
                 }
                 _ => {
@@ -900,6 +1017,9 @@ pub struct NewJob {
     /// is accepted although neither the cluster file nor a worker has its handler yet
     #[prost(bool, tag = "21")]
     pub allow_unknown_handler: bool,
+    /// is the next attempt at this running job, whose completion the statistics then count as a failure
+    #[prost(uint64, tag = "22")]
+    pub retry_of: u64,
 }
 /// The submit gets OUT_OF_RANGE unless this fencing token still holds the lock, or leads the election.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1460,7 +1580,11 @@ pub struct ChangeScheduleRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
     pub session: ::core::option::Option<SessionCall>,
-    #[prost(oneof = "change_schedule_request::Change", tags = "2, 3, 4, 5, 7")]
+    /// instead of a change: runs it now, even if it is paused; refused if that run would be skipped
+    #[prost(bool, tag = "7")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub run: bool,
+    #[prost(oneof = "change_schedule_request::Change", tags = "2, 3, 4, 5")]
     pub change: ::core::option::Option<change_schedule_request::Change>,
 }
 /// Nested message and enum types in `ChangeScheduleRequest`.
@@ -1481,9 +1605,6 @@ pub mod change_schedule_request {
         /// runs the times that have passed and have not run, at most 1000
         #[prost(message, tag = "5")]
         Backfill(super::TimeRange),
-        /// always true. Runs it now, even if it is paused; refused if that run would be skipped
-        #[prost(bool, tag = "7")]
-        Run(bool),
     }
 }
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -1617,9 +1738,12 @@ pub struct QueueLimits {
     /// jobs that wait; beyond them, submits get RESOURCE_EXHAUSTED
     #[prost(uint32, optional, tag = "6")]
     pub waiting: ::core::option::Option<u32>,
-    /// a longer wait for a worker is a problem; absent: 5 minutes, 0: no limit
+    /// a job that stays unfinished for longer after it was due is overdue; absent: 5 minutes, 0: no limit
     #[prost(uint64, optional, tag = "7")]
     pub max_wait_ms: ::core::option::Option<u64>,
+    /// more discarded jobs per million are a problem; absent: 10 %, but only on purpose
+    #[prost(uint32, optional, tag = "8")]
+    pub max_discarded_ppm: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rate {
@@ -1797,6 +1921,26 @@ pub struct JobSummary {
     /// the state that was counted, for the next part and for `BulkRequest`
     #[prost(string, tag = "4")]
     pub as_of: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub timing: ::core::option::Option<JobTiming>,
+}
+/// The jobs of a summary that a retry would run outside the time for which they were submitted.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobTiming {
+    /// less than the jobs of the summary if a node up to release 0.5.0 has counted some
+    #[prost(uint64, tag = "1")]
+    pub examined: u64,
+    /// did not start before their expiry
+    #[prost(uint64, tag = "2")]
+    pub expired: u64,
+    /// scheduled for a later time, also if cancelled since; without retryable jobs
+    #[prost(uint64, tag = "3")]
+    pub not_due: u64,
+    /// the time until the last of these is due
+    #[prost(uint64, tag = "4")]
+    pub last_due_in_ms: u64,
 }
 /// Jobs of one state and one handler with the same pattern of their error.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -3426,6 +3570,9 @@ pub struct DeliverReply {}
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlaceRequest {
+    /// change the table, whichever nodes respond
+    #[prost(bool, tag = "5")]
+    pub force: bool,
     #[prost(oneof = "place_request::Change", tags = "1, 2, 3, 4")]
     pub change: ::core::option::Option<place_request::Change>,
 }
@@ -3446,6 +3593,17 @@ pub mod place_request {
         #[prost(message, tag = "4")]
         Leader(super::LeaderMove),
     }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckPlaceReply {
+    /// why a drain would not end before a node is added
+    #[prost(string, optional, tag = "1")]
+    pub no_spare: ::core::option::Option<::prost::alloc::string::String>,
+    /// with `no_spare`: the node to drain is running
+    #[prost(bool, tag = "2")]
+    pub node_responds: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -3709,11 +3867,22 @@ pub mod groups_client {
         }
         /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
         /// progress. The leader of group 1 answers, with the codes of `Admin`.
+        /// ABORTED if a group has no quorum to move its replica, or the target of a move does not respond.
         pub async fn place(
             &mut self,
             request: impl tonic::IntoRequest<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Place", request.into_request()).await
+        }
+        /// The dry run of `Place`: fails as that would, and changes nothing.
+        pub async fn check_place(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlaceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckPlaceReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/CheckPlace", request.into_request()).await
         }
         /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
         /// places the group anew. The leader of group 1 answers.
@@ -3787,10 +3956,18 @@ pub mod groups_server {
     pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
         /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
         /// progress. The leader of group 1 answers, with the codes of `Admin`.
+        /// ABORTED if a group has no quorum to move its replica, or the target of a move does not respond.
         async fn place(
             &self,
             request: tonic::Request<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
+        /// The dry run of `Place`: fails as that would, and changes nothing.
+        async fn check_place(
+            &self,
+            request: tonic::Request<super::PlaceRequest>,
+        ) -> std::result::Result<tonic::Response<super::CheckPlaceReply>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
         /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
         /// places the group anew. The leader of group 1 answers.
         async fn announce_recovery(
@@ -3909,6 +4086,10 @@ pub mod groups_server {
             match req.uri().path() {
                 "/raftdeck.v1.Groups/Place" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::place(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Groups/CheckPlace" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::check_place(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/AnnounceRecovery" => {
@@ -6270,6 +6451,10 @@ pub struct Problem {
     pub fix_jobs: u32,
     #[prost(uint64, tag = "17")]
     pub fix_period_ms: u64,
+    /// the capacity that is near its limit
+    #[prost(string, tag = "18")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub resource: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Problem`.
 pub mod problem {
@@ -6735,6 +6920,35 @@ pub struct AddMemberRequest {
 pub struct RemoveMemberRequest {
     #[prost(uint64, tag = "1")]
     pub node: u64,
+    /// begin it even if nothing commits until more voters return
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckMemberChangeRequest {
+    /// Absent for a new node that has no addresses yet.
+    #[prost(oneof = "check_member_change_request::Change", tags = "1, 2")]
+    pub change: ::core::option::Option<check_member_change_request::Change>,
+}
+/// Nested message and enum types in `CheckMemberChangeRequest`.
+pub mod check_member_change_request {
+    /// Absent for a new node that has no addresses yet.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "1")]
+        Add(super::AddMemberRequest),
+        #[prost(uint64, tag = "2")]
+        Remove(u64),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckMemberChangeReply {
+    /// why the change could not commit, and is refused unless forced
+    #[prost(string, optional, tag = "1")]
+    pub no_quorum: ::core::option::Option<::prost::alloc::string::String>,
+    /// false until all nodes are upgraded: a new majority of files could then change a setting
+    #[prost(bool, tag = "2")]
+    pub keeps_settings: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeReply {
@@ -7177,7 +7391,7 @@ pub mod admin_client {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Members", request.into_request()).await
         }
         /// Begins a change, and answers when its first entry is committed. The leader then completes the change by itself;
-        /// Members shows its progress.
+        /// Members shows its progress. ABORTED if too few voters respond to commit it.
         pub async fn add_member(
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
@@ -7189,6 +7403,17 @@ pub mod admin_client {
             request: impl tonic::IntoRequest<super::RemoveMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/RemoveMember", request.into_request()).await
+        }
+        /// The dry run of both: fails as they would, except for what its reply reports. With several groups, it assumes that a node
+        /// is drained before its removal.
+        pub async fn check_member_change(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckMemberChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckMemberChangeReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/CheckMemberChange", request.into_request()).await
         }
         /// Answers when the target leads, or when the transfer has failed.
         pub async fn transfer_leadership(
@@ -7326,7 +7551,7 @@ pub mod admin_server {
             request: tonic::Request<super::MembersRequest>,
         ) -> std::result::Result<tonic::Response<super::MembersReply>, tonic::Status>;
         /// Begins a change, and answers when its first entry is committed. The leader then completes the change by itself;
-        /// Members shows its progress.
+        /// Members shows its progress. ABORTED if too few voters respond to commit it.
         async fn add_member(
             &self,
             request: tonic::Request<super::AddMemberRequest>,
@@ -7335,6 +7560,17 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::RemoveMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status>;
+        /// The dry run of both: fails as they would, except for what its reply reports. With several groups, it assumes that a node
+        /// is drained before its removal.
+        async fn check_member_change(
+            &self,
+            request: tonic::Request<super::CheckMemberChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckMemberChangeReply>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
         /// Answers when the target leads, or when the transfer has failed.
         async fn transfer_leadership(
             &self,
@@ -7574,6 +7810,10 @@ pub mod admin_server {
                 }
                 "/raftdeck.v1.Admin/RemoveMember" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::remove_member(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Admin/CheckMemberChange" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::check_member_change(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/TransferLeadership" => {

@@ -123,6 +123,7 @@ subjects! {
     UniqueKey: "unique key", Some("unique.key");
     Weight: "weight", Some("weight");
     WorkerName: "worker name", Some("worker");
+    ShareOfDiscardedJobs: "share of discarded jobs", None;
 }
 
 impl fmt::Display for Subject {

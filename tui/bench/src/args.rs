@@ -6,7 +6,7 @@ use raftdeck_types::limits::{BULK_JOBS_MAX, PAYLOAD_BYTES_MAX};
 use serde::Serialize;
 
 /// The options of `raftdeck bench`. [`plan`](crate::plan) checks which of them go together.
-#[derive(Debug, ClapArgs)]
+#[derive(Clone, Debug, ClapArgs)]
 pub struct Args {
     /// Workloads, measured in turn
     #[arg(long, value_name = "W,..", value_delimiter = ',', default_value = "w1")]

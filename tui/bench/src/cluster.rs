@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use raftdeck_shared::{
-    client::{Client, Credentials},
+    client::{Client, ClusterCredentials},
     groups::{GroupSet, group_of_queue},
     wire::NewJob,
 };
@@ -29,7 +29,7 @@ pub trait Cluster {
     fn addresses(&self) -> Vec<String>;
 
     /// Returns what connections to the nodes need.
-    fn credentials(&self) -> Credentials;
+    fn credentials(&self) -> ClusterCredentials;
 
     /// Returns the number of voters.
     fn voters(&self) -> usize;
@@ -53,7 +53,7 @@ pub(crate) fn clients(cluster: &dyn Cluster, clients: u16) -> Result<Vec<Arc<Cli
     let connection = |n: usize| {
         let mut rotated = addresses.clone();
         rotated.rotate_left(n % addresses.len());
-        Ok(Arc::new(Client::with_credentials(cluster.credentials(), rotated)?))
+        Ok(Arc::new(cluster.credentials().client(rotated)?))
     };
     let connections = (0..usize::from(clients).min(CONNECTIONS_MAX)).map(connection);
     let connections = connections.collect::<Result<Vec<_>, Error>>()?;

@@ -222,7 +222,7 @@ fn flooded(count: u64) -> Vec<Figure> {
     console.watch(WARM_UP);
     let (percent, frames) = console.load();
     let presses = (0..PRESSES).map(|_| {
-        let shown = console.press_ms("?", "runs, esc");
+        let shown = console.press_ms("?", "all, esc");
         console.press_ms("\x1b", FRAME);
         shown
     });

@@ -11,7 +11,7 @@ pub enum ObjectId {
         number: u64,
     },
     Job(u64),
-    /// All jobs that match.
+    /// All jobs that match, in whatever state.
     Jobs(Query),
     Queue(String),
     Schedule(String),

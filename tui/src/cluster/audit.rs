@@ -94,7 +94,9 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
     let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
     let reader = Reader::of(target)?.with_routes(Routes::of(&view));
     let Partial { found: mut page, missing } = read::audit::search(&reader, search).await?;
-    let missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
+    let mut missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
+    // A removed node that still runs refuses the search.
+    missing.retain(|name| !view.row(name).is_ok_and(|row| view.is_removed(row)));
     if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }

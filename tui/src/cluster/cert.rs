@@ -1,5 +1,7 @@
 //! `cert`: the certificates of a cluster with TLS.
 
+mod client;
+
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -10,23 +12,24 @@ use clap::Args;
 use raftdeck_control::{
     cluster::ClusterArgs,
     commands::{
-        ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Shown, roles,
+        ANYBODY, ActionKind, Change, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles,
     },
     failure::Failure,
     launch::{
-        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY},
+        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY, Needed},
         machines,
     },
     read::certificates::{DAYS_MIN, Listed, days, listed, paths},
-    text::{Table, count, host},
+    text::{Table, count, host, nearest::nearest},
 };
 use raftdeck_shared::{
     certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_certificates},
-    cluster::{ClusterFile, check_name},
+    cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
 };
 use serde_json::json;
 
+pub use self::client::Client;
 use crate::Out;
 
 /// The folder of a cluster file that does not name one.
@@ -35,7 +38,7 @@ pub const DIRECTORY: &str = "certs";
 /// Nodes load new certificates while they run, so a command that writes one changes the cluster.
 const WRITES: Impact = Impact::Changes(ActionKind::Request);
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Ca {
     /// Create a new CA and keep trusting the old one; run `cert renew` afterwards
     #[arg(long, conflicts_with = "forget_old")]
@@ -48,50 +51,67 @@ pub struct Ca {
     days: u32,
 }
 
-impl Execute for Ca {
+#[derive(Clone, Debug)]
+pub enum CaStep {
+    Create,
+    /// The one CA that stays trusted, in PEM.
+    TrustOnly(String),
+}
+
+impl Change for Ca {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
     const SHOWN: Shown = Shown::Page;
+    type Facts = (Place, CaStep);
+    type Plan = (Place, CaStep);
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        let out = &context.out;
         if self.forget_old {
-            CertificateAuthority::forget_others(&place.directory, &place.file.nodes)?;
-            place.print_files(&[AUTHORITIES.to_owned()], out)?;
-            for why in problems(&place.directory, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
-                out.note(why)?;
+            let newest = CertificateAuthority::newest(&place.directory, &place.file.nodes)?;
+            return Ok((place, CaStep::TrustOnly(newest)));
+        }
+        let existing = place.directory.join(AUTHORITIES);
+        if !self.replace && existing.exists() {
+            return Err(format!("{} exists; --replace adds a new authority", existing.display()).into());
+        }
+        CertificateAuthority::check_creatable(&place.directory)?;
+        Ok((place, CaStep::Create))
+    }
+
+    fn plan(&self, _: &Cluster, (place, step): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let (action, after) = match step {
+            CaStep::Create => ("Create a certificate authority", format!("a new one is valid for {} days", self.days)),
+            CaStep::TrustOnly(_) => {
+                ("Forget the old certificate authorities", "only the newest one is trusted".to_owned())
             }
-        } else {
-            let existing = place.directory.join(AUTHORITIES);
-            if !self.replace && existing.exists() {
-                return Err(format!("{} exists; --replace adds a new authority", existing.display()).into());
+        };
+        let preview = place.preview(action, after, |file| file == AUTHORITIES);
+        let note = "Nodes refuse each other if an authority of their certificates is missing.".into();
+        Ok(((place.clone(), step.clone()), Preview { note, loses_quorum: true, ..preview }))
+    }
+
+    async fn apply(&self, (place, step): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let out = &context.out;
+        match step {
+            CaStep::Create => {
+                CertificateAuthority::create(&place.directory, DAY * self.days)?;
+                place.print_files(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()], out)?;
             }
-            CertificateAuthority::create(&place.directory, DAY * self.days)?;
-            place.print_files(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()], out)?;
+            CaStep::TrustOnly(newest) => {
+                CertificateAuthority::trust_only(&place.directory, &newest)?;
+                place.print_files(&[AUTHORITIES.to_owned()], out)?;
+                for why in problems(&place.directory, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
+                    out.note(why)?;
+                }
+            }
         }
         place.finish(out)
     }
 }
 
-impl BoundPreview for Ca {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (action, after) = if self.forget_old {
-            ("Forget the old certificate authorities", "only the newest one is trusted".to_owned())
-        } else {
-            ("Create a certificate authority", format!("a new one is valid for {} days", self.days))
-        };
-        let preview = Place::find(&context.cluster_args)?.preview(action, after, |file| file == AUTHORITIES);
-        let note = "Nodes refuse each other if an authority of their certificates is missing.".into();
-        Ok(Bound::as_given(Preview { note, loses_quorum: true, ..preview }))
-    }
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Node {
     /// Name of the node
     node: Option<String>,
@@ -103,147 +123,111 @@ pub struct Node {
     days: u32,
 }
 
-impl Execute for Node {
+impl Change for Node {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Place;
+    type Plan = (Place, Vec<NodeEntry>);
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let place = Place::find(&context.cluster_args)?;
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Place::with_ca(&context.cluster_args)
+    }
+
+    fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let mut nodes = place.file.nodes.clone();
+        if let Some(name) = &self.node {
+            nodes.retain(|node| node.name == *name);
+            if nodes.is_empty() {
+                let similar = nearest(name, place.file.nodes.iter().map(|node| &node.name));
+                let advice = similar.map(|name| format!("; did you mean {name:?}?")).unwrap_or_default();
+                return Err(format!("{}: there is no node {name:?}{advice}", place.path.display()).into());
+            }
+        }
+        let action = format!("Issue a certificate to {}", self.node.as_deref().unwrap_or("each node"));
+        let is_replaced = |file: &str| nodes.iter().any(|node| file == format!("node.{}.crt", node.name));
+        let preview = place.preview(&action, format!("valid for {} days", self.days), is_replaced);
+        Ok(((place.clone(), nodes), preview))
+    }
+
+    async fn apply(&self, (place, nodes): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let ca = CertificateAuthority::open(&place.directory)?;
-        let is_meant = |name: &str| self.node.as_ref().is_none_or(|node| node == name);
         let mut made = Vec::new();
-        for node in place.file.nodes.iter().filter(|node| is_meant(&node.name)) {
+        for node in &nodes {
             ca.sign_node(&place.file.cluster_id, node, &self.hosts, DAY * self.days)?;
             made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
-        }
-        if made.is_empty() {
-            let node = self.node.as_deref().unwrap_or_default();
-            return Err(format!("{}: there is no node {node:?}", place.path.display()).into());
         }
         place.print_files(&made, &context.out)?;
         place.finish(&context.out)
     }
 }
 
-impl BoundPreview for Node {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let action = format!("Issue a certificate to {}", self.node.as_deref().unwrap_or("each node"));
-        let start = self.node.as_ref().map_or("node.".to_owned(), |node| format!("node.{node}.crt"));
-        Ok(Bound::as_given(Place::find(&context.cluster_args)?.preview(
-            &action,
-            format!("valid for {} days", self.days),
-            |file| file.starts_with(&start),
-        )))
-    }
-}
-
-#[derive(Debug, Args)]
-pub struct Client {
-    /// Name of the person or the program
-    name: String,
-    /// Role of the client: viewer, submitter, worker, operator or admin
-    #[arg(long)]
-    role: Role,
-    /// Days until it expires
-    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
-    days: u32,
-}
-
-impl Execute for Client {
-    const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = WRITES;
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let place = Place::find(&context.cluster_args)?;
-        let name = &self.name;
-        check_name("client", name).map_err(Failure::Usage)?;
-        CertificateAuthority::open(&place.directory)?.sign_client(
-            &place.file.cluster_id,
-            name,
-            self.role,
-            DAY * self.days,
-        )?;
-        place.print_files(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")), &context.out)?;
-        place.finish(&context.out)
-    }
-}
-
-impl BoundPreview for Client {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let Client { name, role, days } = self;
-        let after = format!("role {role}, valid for {days} days");
-        Ok(Bound::as_given(Place::find(&context.cluster_args)?.preview(
-            &format!("Issue a certificate to {name}"),
-            after,
-            |file| file == format!("client.{name}.crt"),
-        )))
-    }
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct All {}
 
-impl Execute for All {
+impl Change for All {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = (Place, Needed);
+    type Plan = (Place, Needed);
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        certificates::complete(&place.directory, &place.file)?;
+        let needed = Needed::find(&place.directory, &place.file)?;
+        Ok((place, needed))
+    }
+
+    fn plan(&self, _: &Cluster, (place, needed): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let files = needed.files();
+        let after = if files.is_empty() {
+            "the same: none is missing or expiring".to_owned()
+        } else {
+            format!("new: {}", files.join(", "))
+        };
+        Ok(((place.clone(), needed.clone()), place.preview("Complete the certificates", after, |_| true)))
+    }
+
+    async fn apply(&self, (place, needed): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        needed.issue(&place.directory, &place.file.cluster_id)?;
         list(&place.directory, &context.out)?;
         refresh_machines(&place.path, &place.file, &context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
 
-impl BoundPreview for All {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let after = "those that were missing or expiring are new".to_owned();
-        Ok(Bound::as_given(Place::find(&context.cluster_args)?.preview("Complete the certificates", after, |_| true)))
-    }
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Renew {
     /// Days until they expire
     #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
-impl Execute for Renew {
+impl Change for Renew {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Place;
+    type Plan = Place;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let place = Place::find(&context.cluster_args)?;
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Place::with_ca(&context.cluster_args)
+    }
+
+    fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let after = format!("the same names and roles, valid for {} days", self.days);
+        let is_renewed = |file: &str| file.starts_with("node.") || file.starts_with("client.");
+        Ok((place.clone(), place.preview("Reissue all certificates", after, is_renewed)))
+    }
+
+    async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let cluster = client::connect(context, &place);
         let made = renew(&place.directory, &place.file, DAY * self.days, &context.out)?;
         place.print_files(&made, &context.out)?;
+        if let Some(cluster) = cluster {
+            client::record(context, &cluster).await;
+        }
         place.finish(&context.out)
-    }
-}
-
-impl BoundPreview for Renew {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let after = format!("the same names and roles, valid for {} days", self.days);
-        Ok(Bound::as_given(
-            Place::find(&context.cluster_args)?.preview("Reissue all certificates", after, |file| file != AUTHORITIES),
-        ))
     }
 }
 
@@ -280,10 +264,12 @@ fn host_or_wildcard(text: &str) -> Result<String, String> {
 }
 
 /// A cluster file, and the folder of its certificates.
-struct Place {
+#[derive(Clone, Debug)]
+pub struct Place {
     path: PathBuf,
     file: ClusterFile,
     directory: PathBuf,
+    existing: Vec<Listed>,
 }
 
 impl Place {
@@ -291,13 +277,20 @@ impl Place {
         let path = cluster_args.cluster_file("cert")?;
         let file = ClusterFile::load(&path)?;
         let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
-        Ok(Place { path, file, directory })
+        let existing = listed(&directory).unwrap_or_default();
+        Ok(Place { path, file, directory, existing })
+    }
+
+    /// Fails unless the directory has a CA that can sign.
+    fn with_ca(cluster_args: &ClusterArgs) -> Result<Place, Failure> {
+        let place = Place::find(cluster_args)?;
+        CertificateAuthority::open(&place.directory)?.time_left()?;
+        Ok(place)
     }
 
     /// `is_replaced` selects the existing certificates that the command writes again, by the names of their files.
     fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
-        let existing = listed(&self.directory).unwrap_or_default();
-        let replaced = Vec::from_iter(existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
+        let replaced = Vec::from_iter(self.existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
         let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
         Preview::new(
             format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.directory.display()),

@@ -9,10 +9,10 @@ use std::{
 
 use clap::{ArgGroup, Args};
 use raftdeck_control::{
-    cluster::{CALL_TIMEOUT, members},
+    cluster::{CALL_TIMEOUT, View},
     commands::{
-        ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,
-        roles,
+        ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,
+        Statuses, roles,
     },
     failure::Failure,
     node_names::find_node,
@@ -64,7 +64,7 @@ impl Execute for Diff {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let Some(path) = &self.file else { return compare_nodes(context).await };
-        let changes = Plan::read(context, path).await?.changes();
+        let changes = Comparison::read(context, path).await?.changes();
         let mut lines = Vec::from_iter(changes.iter().map(|change| difference(change).to_string()));
         lines.push(format!("{} would change", count(changes.len(), "setting")));
         Ok(outcome(&json!({ "differences": changes }), &lines))
@@ -100,22 +100,58 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
     Ok(outcome(&json!({ "differences": differences }), &lines))
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Apply {
     /// Cluster file with the new settings; one that it leaves out gets its default, except `keep_finished_per`
     file: PathBuf,
-    /// The settings before and after, as the question has shown them.
-    #[arg(skip)]
-    condition: Condition<Plan>,
 }
 
-impl Execute for Apply {
+#[derive(Debug)]
+pub struct ApplyFacts {
+    comparison: Comparison,
+    losses: Vec<String>,
+    /// The id of the cluster that answers, if a preview is shown.
+    cluster_id: Option<String>,
+}
+
+impl Change for Apply {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let plan = Plan::read(context, &self.file).await?;
-        self.condition.check("the settings or the file", async { Ok(plan.clone()) }).await?;
+    type Facts = ApplyFacts;
+    type Plan = Comparison;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let comparison = Comparison::read(context, &self.file).await?;
+        let target = context.target()?;
+        let losses = losses::warnings(&target, &comparison.current, &comparison.wanted, comparison.groups).await;
+        let view = context.for_preview(async { View::gather(&target).await.reached() }).await?;
+        Ok(ApplyFacts { comparison, losses, cluster_id: view.and_then(|view| view.cluster_id()) })
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let file = self.file.display();
+        let meant = &facts.comparison.cluster_id;
+        if let Some(found) = &facts.cluster_id
+            && found != meant
+        {
+            return Err(format!("{file} is the file of cluster {meant}, and this is cluster {found}").into());
+        }
+        let changes = Vec::from_iter(facts.comparison.changes().iter().map(difference));
+        let now = format!("the cluster differs from the file in {}", count(changes.len(), "setting"));
+        let after = "all nodes have the values of this file, whatever their own files say";
+        let preview = Preview {
+            changes,
+            warnings: facts.losses.clone(),
+            ..Preview::new(format!("Apply the settings of {file}?"), now, after)
+        };
+        Ok((facts.comparison.clone(), preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let condition = Condition::if_confirmed(Some(plan.clone()), context);
+        condition.check("the settings or the file", Comparison::read(context, &self.file)).await?;
         let changes = plan.changes();
         let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
         context.target()?.client_of_caller()?.apply_config(request, CALL_TIMEOUT).await?;
@@ -124,27 +160,7 @@ impl Execute for Apply {
     }
 }
 
-impl BoundPreview for Apply {
-    fn is_guarded(&self) -> bool {
-        true
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let plan = Plan::read(context, &self.file).await?;
-        let changes = Vec::from_iter(plan.changes().iter().map(difference));
-        let question = format!("Apply the settings of {}?", self.file.display());
-        let now = format!("the cluster differs from the file in {}", count(changes.len(), "setting"));
-        let preview = Preview {
-            changes,
-            warnings: losses::warnings(&context.target()?, &plan.current, &plan.wanted, plan.groups).await,
-            undo: "apply the old values; deleted jobs do not return".into(),
-            ..Preview::new(question, now, "all nodes have the values of this file, whatever their own files say")
-        };
-        Ok(Bound::to(preview, Apply { file: self.file.clone(), condition: Condition::Unchanged(plan) }))
-    }
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("addresses").required(true).multiple(true)))]
 pub struct Address {
     /// Name or id of the member
@@ -163,34 +179,21 @@ pub struct Address {
     http: Option<String>,
 }
 
-impl Execute for Address {
+impl Change for Address {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let client = context.target()?.client_of_caller()?;
-        let all = client.members(CALL_TIMEOUT).await?;
-        let request = SetAddressesRequest {
-            node: members::find(&all, &self.node)?.node,
-            peer: self.peer.clone(),
-            api: self.api.clone(),
-            etcd: self.etcd.clone(),
-            http: self.http.clone(),
-        };
-        let member = client.set_addresses(request, CALL_TIMEOUT).await?;
-        Ok(outcome(&json!({ "members": [member_json(&member)] }), &[member_line(&member)]))
-    }
-}
+    type Facts = Vec<MemberAddress>;
+    type Plan = SetAddressesRequest;
 
-impl BoundPreview for Address {
-    fn is_guarded(&self) -> bool {
-        false
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
+        Ok(config.members.into_iter().filter_map(|member| member.address).collect())
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (config, _) = read(context).await?;
-        let all = Vec::from_iter(config.members.into_iter().filter_map(|member| member.address));
-        let old = find_node(&all, &self.node, |member| member.name.clone(), |member| Some(member.node))?;
+    fn plan(&self, _: &Cluster, members: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let old = find_node(members, &self.node, |member| member.name.clone(), |member| Some(member.node))?;
         let named_or = |named: &Option<String>, kept: &String| named.as_ref().unwrap_or(kept).clone();
         let new = MemberAddress {
             api: named_or(&self.api, &old.api),
@@ -199,11 +202,20 @@ impl BoundPreview for Address {
             http: named_or(&self.http, &old.http),
             ..old.clone()
         };
-        Ok(Bound::as_given(Preview::new(
-            format!("Change the addresses of {}?", old.name),
-            old.describe_ports(),
-            new.describe_ports(),
-        )))
+        let request = SetAddressesRequest {
+            node: old.node,
+            peer: self.peer.clone(),
+            api: self.api.clone(),
+            etcd: self.etcd.clone(),
+            http: self.http.clone(),
+        };
+        let question = format!("Change the addresses of {}?", old.name);
+        Ok((request, Preview::new(question, old.describe_ports(), new.describe_ports())))
+    }
+
+    async fn apply(&self, request: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let member = context.target()?.client_of_caller()?.set_addresses(request, CALL_TIMEOUT).await?;
+        Ok(outcome(&json!({ "members": [member_json(&member)] }), &[member_line(&member)]))
     }
 }
 
@@ -215,19 +227,19 @@ async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Fa
 
 /// The settings of the cluster, and those of a file.
 #[derive(Clone, Debug, PartialEq)]
-struct Plan {
+pub struct Comparison {
     cluster_id: String,
     groups: usize,
     current: ClusterSettings,
     wanted: ClusterSettings,
 }
 
-impl Plan {
-    async fn read(context: &Context, path: &Path) -> Result<Plan, Failure> {
+impl Comparison {
+    async fn read(context: &Context, path: &Path) -> Result<Comparison, Failure> {
         let file = ClusterFile::load(path)?;
         let (_, current) = read(context).await?;
         let wanted = ClusterSettings::of(&file, current.retention_scope());
-        Ok(Plan { cluster_id: file.cluster_id, groups: file.groups.count, current, wanted })
+        Ok(Comparison { cluster_id: file.cluster_id, groups: file.groups.count, current, wanted })
     }
 
     fn changes(&self) -> Vec<SettingDifference> {

@@ -46,8 +46,9 @@ impl Execute for Groups {
 }
 
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?.listing_groups();
-    let groups = view.groups();
+    let view = View::gather(target).await.reached()?;
+    let health = view.health();
+    let groups = health.groups();
     let name = |id: NodeId| view.name_of(id.0);
     out.print(&Vec::from_iter(groups.iter().map(|group| read::groups::to_json(&name, group))), || {
         let row = |group: &Group| {
@@ -56,7 +57,7 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
             row
         };
         let rows: Vec<_> = groups.iter().map(row).collect();
-        let nodes: Vec<_> = view.rows.iter().filter_map(|row| node(&view, &groups, row)).collect();
+        let nodes: Vec<_> = view.rows.iter().filter_map(|row| node(&view, groups, row)).collect();
         format!("{}\n\n{}", GROUPS.text(out.columns, &rows), NODES.text(out.columns, &nodes))
     })
 }
@@ -66,6 +67,7 @@ fn node(view: &View, groups: &[Group], row: &Row) -> Option<text::row::Row> {
     let replicas = groups.iter().filter(|group| group.replicas.contains(&id)).count();
     let life = match row.status {
         Some(_) => "up",
+        None if view.is_removed(row) => "removed",
         None if view.most_applied()?.dead.contains(&id.0) => "dead",
         None => "down",
     };

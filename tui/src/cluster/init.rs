@@ -158,7 +158,24 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
     if let Some(origin) = origin {
         json["settings"] = json!(origin.notes(&file));
     }
-    out.print(&json, || steps(&path, &file, origin))
+    out.print(&json, || steps(&path, &file, origin))?;
+    warn_of_few_replicas(&file, out);
+    Ok(())
+}
+
+/// Warns if the groups of a new cluster can never survive the loss of a node. A single group grows with its cluster.
+pub(crate) fn warn_of_few_replicas(file: &ClusterFile, out: &Out) {
+    const FAULT_TOLERANT_MIN: usize = 3;
+    if file.groups.count == 1 || file.groups.replicas >= FAULT_TOLERANT_MIN {
+        return;
+    }
+    let (replicas, risk) = match file.groups.replicas {
+        1 => ("a single replica", "a lost disk loses its queues"),
+        _ => ("two replicas", "a lost node stops its queues"),
+    };
+    out.warn(&format!(
+        "each group has {replicas} for good, even if you add nodes, so {risk}; to avoid that, begin with three nodes and replicas, or with one group"
+    ));
 }
 
 fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, Role)]) -> Result<(), String> {

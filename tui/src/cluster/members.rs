@@ -20,6 +20,7 @@ use raftdeck_control::{
 };
 use raftdeck_shared::{
     client::ClientError,
+    ids::GroupId,
     plain::plain,
     wire::{self, MemberRole, MembersReply},
 };
@@ -63,6 +64,10 @@ impl Execute for Members {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         run(&self.group.select(context.target()?).await?, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Members { group: self.group.default_to(group)? })
     }
 }
 

@@ -4,34 +4,57 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
     cluster::{Row, View, one_node},
-    commands::{ActionKind, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, roles},
+    commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,
 };
 use raftdeck_shared::plain::plain;
 use serde_json::json;
 use tonic::Code;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Reload {
     /// Names of the nodes [default: all]
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
 }
 
-impl Execute for Reload {
+impl Change for Reload {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    type Facts = View;
+    /// The name and the address of each node.
+    type Plan = Vec<(String, String)>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        View::gather(&context.target()?).await.reached()
+    }
+
+    fn plan(&self, _: &Cluster, view: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let rows = self.select(view)?;
+        let names = Vec::from_iter(rows.iter().map(|row| row.name()));
+        let silent = Vec::from_iter(rows.iter().filter(|row| row.status.is_none()).map(|row| row.name()));
+        let nodes = if self.nodes.is_empty() { "all nodes".to_owned() } else { names.join(", ") };
+        let now = format!("{} of {} answer", rows.len() - silent.len(), rows.len());
+        let after = "each has the handlers and certificates of its own files";
+        let mut preview = Preview::new(format!("Reload {nodes}?"), now, after);
+        preview.note =
+            "Until the first `config apply`, a lower retention in a majority of the files deletes finished jobs."
+                .into();
+        if !silent.is_empty() {
+            preview.partial_failure = Some(format!("not reachable: {}", silent.join(", ")));
+        }
+        Ok((rows.iter().map(|row| (row.name(), row.member.api.clone())).collect(), preview))
+    }
+
+    async fn apply(&self, members: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let target = context.target()?;
-        let view = View::gather(&target).await.reached()?;
-        let rows = self.select(&view)?;
-        let replies = join_all(rows.iter().map(|row| one_node::reload(&target.credentials, &row.member.api))).await;
+        let replies = join_all(members.iter().map(|(_, api)| one_node::reload(&target.credentials, api))).await;
         let mut nodes = Vec::new();
         let mut lines = Vec::new();
         let mut errors = Vec::new();
-        for (row, reply) in rows.iter().zip(replies) {
-            let name = row.name();
+        for ((name, _), reply) in members.iter().zip(replies) {
             match reply {
                 Ok(reply) => {
                     lines.push(format!("{name}: {}", reply.summary()));
@@ -52,22 +75,6 @@ impl Execute for Reload {
             context.out.print(&json!({ "nodes": nodes }), || lines.join("\n"))?;
         }
         if errors.is_empty() { Ok(Outcome::PRINTED) } else { Err(errors.join("; ").into()) }
-    }
-}
-
-impl LivePreview for Reload {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let named = self.nodes.iter().map(|name| cluster.id(name)).collect::<Result<Vec<_>, _>>()?;
-        let nodes = if named.is_empty() { "all nodes".to_owned() } else { cluster.names(&named, ", ") };
-        Ok(Preview {
-            note: "Until the first `config apply`, a lower retention in most nodes' files deletes finished jobs."
-                .into(),
-            ..Preview::new(
-                format!("Reload {nodes}?"),
-                cluster.describe(&cluster.network),
-                "each has the handlers and certificates of its own files",
-            )
-        })
     }
 }
 

@@ -4,12 +4,14 @@ use clap::{ArgGroup, Args};
 use raftdeck_control::{
     cluster::CALL_TIMEOUT,
     commands::{
-        ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview,
-        Roles, roles,
+        ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview, Roles,
+        Statuses, roles,
     },
     failure::Failure,
+    read::{Reader, access::AccessList},
     text::{
         Table, count,
+        nearest::unknown_name,
         row::{Row, Values, describe_values},
     },
 };
@@ -30,8 +32,6 @@ pub struct Set {
     jobs: Option<u64>,
     #[command(flatten)]
     merge: Merge,
-    #[arg(skip)]
-    condition: Condition<Share>,
 }
 
 impl Set {
@@ -53,10 +53,23 @@ async fn usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure
     Ok(all)
 }
 
-/// The cluster has no list of certificates, so an unknown name may still be right.
-async fn is_known(context: &Context, name: &str) -> Result<bool, Failure> {
-    let users = context.target()?.client_of_caller()?.users(CALL_TIMEOUT).await?.users;
-    Ok(users.iter().any(|user| user.name == name) || !usage(context, name).await?.is_empty())
+/// Returns a warning if the cluster does not know the name. A certificate that nobody has presented yet may still have it.
+async fn unknown_user(context: &Context, name: &str) -> Option<String> {
+    let names = async {
+        let reader = Reader::of(&context.target()?)?;
+        let mut names = Vec::from_iter(AccessList::read(&reader).await?.names().map(str::to_owned));
+        let shares = reader.client.shares(CALL_TIMEOUT).await?;
+        names.extend(shares.into_iter().filter_map(|usage| Some(usage.share?.user)));
+        Ok::<_, Failure>(names)
+    };
+    unknown_name("user", name, context.for_hint(names).await?)
+}
+
+/// What was read of a user, and the warning if its name is unknown.
+#[derive(Debug)]
+pub struct UserFacts<T> {
+    read: Option<T>,
+    unknown: Option<String>,
 }
 
 async fn current(context: &Context, user: &str) -> Result<Share, Failure> {
@@ -78,58 +91,66 @@ fn bytes(text: &str) -> Result<u64, &'static str> {
     size::parse(text).ok_or("expected a size with its unit, such as 500kB, 50MB or 1GiB")
 }
 
-impl Execute for Set {
+impl Change for Set {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let old = if self.merge.is_set { current(context, &self.user).await? } else { Share::default() };
-        self.condition.check(&format!("the share of user {}", self.user), current(context, &self.user)).await?;
-        set(context, self.applied_to(&old)).await
+    type Facts = UserFacts<Share>;
+    /// The new share, and the old one that the preview shows.
+    type Plan = (Share, Option<Share>);
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let old = current(context, &self.user);
+        let read = if self.merge.is_set { Some(old.await?) } else { context.for_warning(old).await? };
+        Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
     }
-}
 
-impl BoundPreview for Set {
-    fn is_guarded(&self) -> bool {
-        true
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let old = current(context, &self.user).await?;
-        let mut preview = preview(format!("Set the share of user {}?", self.user), &old, &self.applied_to(&old));
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let new = self.applied_to(&facts.read.clone().unwrap_or_default());
+        let question = format!("Set the share of user {}?", self.user);
+        let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
         preview.warnings = Merge::lifted_limits(&preview.changes);
-        if !is_known(context, &self.user).await? {
-            preview
-                .warnings
-                .push(format!("there is no user {}, and no certificate of that name holds anything", self.user));
-        }
-        Ok(Bound::to(preview, Set { condition: Condition::Unchanged(old), ..self.clone() }))
+        preview.warnings.extend(facts.unknown.clone());
+        Ok(((new, facts.read.clone()), preview))
+    }
+
+    async fn apply(&self, (new, shown): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let condition = Condition::if_confirmed(shown, context);
+        condition.check(&format!("the share of user {}", self.user), current(context, &self.user)).await?;
+        set(context, new).await
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Remove {
     /// Name of the user or the certificate
     user: String,
 }
 
-impl Execute for Remove {
+impl Change for Remove {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        set(context, Share { user: self.user.clone(), ..Share::default() }).await
+    type Facts = UserFacts<Share>;
+    type Plan = Share;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let read = context.for_preview(current(context, &self.user)).await?;
+        Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
     }
-}
 
-impl BoundPreview for Remove {
-    fn is_guarded(&self) -> bool {
-        false
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let new = Share { user: self.user.clone(), ..Share::default() };
+        let question = format!("Remove the share of user {}?", self.user);
+        let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
+        preview.hints.extend(facts.unknown.clone());
+        Ok((new, preview))
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let old = current(context, &self.user).await?;
-        Ok(Bound::as_given(preview(format!("Remove the share of user {}?", self.user), &old, &Share::default())))
+    async fn apply(&self, new: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        set(context, new).await
     }
 }
 
@@ -147,7 +168,7 @@ async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
     Ok(Outcome::new(&json!({ "user": user, "memory_bytes_max": memory_bytes, "jobs_max": jobs }), text))
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Free {
     /// Name of the user or the certificate
     user: String,
@@ -156,36 +177,41 @@ pub struct Free {
     jobs: bool,
 }
 
-impl Execute for Free {
+impl Change for Free {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    type Facts = UserFacts<Vec<ShareUsage>>;
+    type Plan = FreeShareRequest;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let read = context.for_preview(usage(context, &self.user)).await?;
+        Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let request = FreeShareRequest { user: self.user.clone(), jobs: self.jobs, ..Default::default() };
+        let hints = Vec::from_iter(facts.unknown.clone());
+        let Some(usage) = &facts.read else { return Ok((request, Preview { hints, ..Preview::default() })) };
+        let memory = size::format(usage.iter().map(|group| group.memory_bytes).sum());
+        let jobs = count(usage.iter().map(|group| group.jobs as usize).sum(), "unfinished job");
+        let fate = if self.jobs { "are terminated, and so are their dependents" } else { "stay" };
+        let after = format!("its idempotency keys and unique periods are forgotten; its unfinished jobs {fate}");
+        let preview = Preview {
+            note: "A repeated submit then makes a second job.".into(),
+            hints,
+            ..Preview::new(format!("Free what user {} holds?", self.user), format!("{memory} of memory, {jobs}"), after)
+        };
+        Ok((request, preview))
+    }
+
+    async fn apply(&self, request: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let freed = context.target()?.client_of_caller()?.free_share(request, CALL_TIMEOUT).await?;
         let keys = count(freed.keys as usize, "idempotency key");
         let jobs = count(freed.jobs as usize, "job");
         let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);
         Ok(Outcome::new(&json!({ "user": self.user, "keys": freed.keys, "jobs": freed.jobs }), text))
-    }
-}
-
-impl BoundPreview for Free {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let usage = usage(context, &self.user).await?;
-        let memory = size::format(usage.iter().map(|group| group.memory_bytes).sum());
-        let jobs = count(usage.iter().map(|group| group.jobs as usize).sum(), "unfinished job");
-        let fate = if self.jobs { "are terminated, and so are their dependents" } else { "stay" };
-        let after = format!("its idempotency keys and unique periods are forgotten; its unfinished jobs {fate}");
-        Ok(Bound::as_given(Preview {
-            note: "A repeated submit then makes a second job.".into(),
-            undo: "none".into(),
-            ..Preview::new(format!("Free what user {} holds?", self.user), format!("{memory} of memory, {jobs}"), after)
-        }))
     }
 }
 

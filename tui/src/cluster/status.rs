@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use raftdeck_control::{
     cluster::{
-        InGroup, Row, Target, View,
+        InGroup, Target, View,
         diagnosis::{self, Finding, Kind},
-        groups::{State, stalled_ms},
+        groups::State,
     },
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
@@ -18,7 +18,10 @@ use raftdeck_control::{
     },
     text::{self, Table, count, now_ms},
 };
-use raftdeck_shared::{ids::NodeId, wire::QueueStatus};
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::QueueStatus,
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -76,6 +79,9 @@ struct Report {
     /// A line for each node that is draining or dead.
     #[serde(skip)]
     node_lines: Vec<String>,
+    /// The nodes that only the cluster file lists.
+    #[serde(skip)]
+    removed: Vec<String>,
     #[serde(serialize_with = "as_json")]
     problems: Vec<Finding>,
     faults: usize,
@@ -112,6 +118,10 @@ impl Execute for Status {
         run(&self.group.select(context.target()?).await?, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Status { group: self.group.default_to(group)? })
+    }
 }
 
 fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
@@ -124,36 +134,31 @@ fn counts_as_json<S: serde::Serializer>(all: &[QueueStatus], serializer: S) -> R
 
 fn report(view: &View) -> Report {
     let leader = view.leader();
-    let network = view.network();
-    // A leader that was just cut off says nothing about the others.
-    let best = leader.map(|status| NodeId(status.node)).filter(|leader| network.can_lead(*leader));
-    let is_led = view.leader_id().is_some_and(|leader| network.can_lead(NodeId(leader)));
-    let best = best.or_else(|| network.best_of(&network.voters.all()));
-    let share = best.map(|node| network.share_of(node)).unwrap_or_default();
-    let all = view.groups();
+    let health = view.health();
+    let votes = health.first().votes();
+    let states = health.groups().iter().map(|group| group.state);
+    // The only group of a cluster is shown as the cluster.
+    let all = if health.has_several_groups() { health.groups() } else { &[] };
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
     let first = view.newest().and_then(|status| status.groups.first());
-    let outages = match all.is_empty() {
-        true if is_led && stalled_ms(&network.voters, view.statuses()).is_some() => vec![State::Stalled],
-        true if is_led => Vec::new(),
-        true => vec![if share.is_majority() { State::Electing } else { State::NoQuorum }],
-        false => all.iter().map(|group| group.state).filter(|state| !state.can_commit()).collect(),
-    };
     let name = |id: NodeId| view.name_of(id.0);
-    let nodes = Node::of_all(view);
+    // Without a leader, the nodes that answer may not know the latest members.
+    let has_left = |node: &Node<'_>| node.is_gone && node.status.is_none() && health.first().leader.is_some();
+    let (removed, nodes): (Vec<_>, Vec<_>) = Node::of_all(view).into_iter().partition(has_left);
     let is_learner = |node: &Node<'_>| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
     Report {
-        can_commit: outages.is_empty(),
-        outages,
+        can_commit: health.can_commit(),
+        outages: states.filter(|state| !state.can_commit()).collect(),
+        removed: removed.into_iter().map(|node| node.name).collect(),
         node_rows: nodes.iter().map(|node| node.raft_row(is_learner(node), &name)).collect(),
         missing_queues: Vec::new(),
         node_lines: node_lines(view),
         groups: all.iter().map(|group| groups::to_json(&name, group)).collect(),
         group_lines: not_ok.map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(&name, group))).collect(),
         nodes: nodes.iter().map(|node| node.to_json(&name)).collect(),
-        leader: view.leader_id().map(|id| view.name_of(id)),
-        term: leader.or_else(|| view.statuses().max_by_key(|s| s.term)).map_or(0, |status| status.term),
-        quorum: Quorum { needed: share.needed(), up: share.have, ok: share.is_majority(), voters: share.of },
+        leader: health.first().leader.map(name),
+        term: health.first().term,
+        quorum: Quorum { needed: votes.needed(), up: votes.have, ok: votes.is_majority(), voters: votes.of },
         commit_p50_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p50_us))),
         commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
         problems: Vec::new(),
@@ -208,11 +213,8 @@ impl Report {
             words += &self.group_lines.concat();
             words += &self.node_lines.concat();
         }
-        for finding in &self.problems {
-            words += &format!("\n{}", finding.text(now_ms()));
-        }
-        if self.faults > 0 {
-            words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
+        for name in &self.removed {
+            words += &format!("\n{name} is in the cluster file, but is not a member");
         }
         if !self.queues.is_empty() {
             let all = Vec::from_iter(self.queues.iter().map(|queue| Queue::of_status(queue, None, 0)));
@@ -221,6 +223,13 @@ impl Report {
         words += &self.missing_queues.concat();
         if self.other_queues > 0 {
             words += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
+        }
+        // The problems come last, so that no number of queues scrolls them away.
+        for finding in &self.problems {
+            words += &format!("\n{}", finding.text(now_ms()));
+        }
+        if self.faults > 0 {
+            words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
         }
         words
     }
@@ -238,8 +247,7 @@ async fn gather(target: &Target) -> Result<View, Failure> {
     let mut view = View::gather(target).await.reached()?;
     if target.group.is_some() {
         // The selected group is shown like a cluster with one group.
-        let is_member = |row: &&Row| row.id().and_then(|id| view.has_member(id)) != Some(false);
-        view.rows = view.rows.iter().filter(is_member).cloned().collect();
+        view.rows = view.rows.iter().filter(|row| !view.is_removed(row)).cloned().collect();
         view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
     }
     Ok(view)

@@ -17,8 +17,7 @@ use raftdeck_control::{
         target::DEFAULT_DIR,
     },
     commands::{
-        ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, Runs,
-        Shown, roles,
+        ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,
     },
     failure::Failure,
     launch::{CLUSTER_FILE, ClusterDirectory, Shape, Stopped, Terminal, new_file, ports},
@@ -37,7 +36,7 @@ use crate::Out;
 /// With five nodes, two may fail.
 const NODES_DEFAULT: u8 = 5;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Up {
     #[command(flatten)]
     new: NewCluster,
@@ -58,34 +57,37 @@ pub struct Up {
     dry_run: bool,
 }
 
-impl Execute for Up {
+/// `up` has a dry run of its own, which takes the path of a real run and stops before a node is started.
+impl Change for Up {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InChild;
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    fn asks(&self) -> bool {
-        false
+    type Facts = ();
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, _: &Context) -> Result<Self::Facts, Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, _: &Cluster, (): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        Ok(((), Preview::new("Start the local nodes that are down?", "", "all local nodes run")))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         up(&context.cluster_args, self, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
 }
 
-impl LivePreview for Up {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        Ok(Preview::new(
-            "Start the local nodes that are down?",
-            cluster.describe(&cluster.network),
-            "all local nodes run",
-        ))
-    }
-}
-
 /// The options of a new cluster. Those that an existing one contradicts are refused.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct NewCluster {
     /// Number of nodes of a new cluster [default: 5, or as many as the backed-up cluster had]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
@@ -146,6 +148,9 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Fail
     let mut notes = Vec::new();
     let terminal = Terminal::find(named, shape, &directory.file.cluster_id, &env, &mut notes)?;
     notes.iter().try_for_each(|note| out.note(note))?;
+    if is_new {
+        super::init::warn_of_few_replicas(&directory.file, out);
+    }
     let directory = match is_new {
         _ if args.dry_run => directory,
         true => ClusterDirectory::create(&dir, &directory.file)?,
@@ -382,52 +387,64 @@ fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> Strin
     lines.collect::<Vec<_>>().join("\n")
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Down {
     /// Release running jobs immediately instead of waiting for them
     #[arg(long)]
     now: bool,
 }
 
-impl Execute for Down {
+#[derive(Debug)]
+pub struct LocalNodes {
+    cluster: String,
+    directory: ClusterDirectory,
+    running: Vec<String>,
+}
+
+impl Change for Down {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::Uninterrupted;
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        down(&context.cluster_args, self.now, &context.out).await?;
-        Ok(Outcome::PRINTED)
-    }
-}
+    type Facts = LocalNodes;
+    type Plan = ClusterDirectory;
 
-impl BoundPreview for Down {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         let directory = ClusterDirectory::open(&context.cluster_args.local_dir("down")?)?;
         let running = directory.file.nodes.iter().filter(|node| directory.process(node).is_some());
-        let running = Vec::from_iter(running.map(|node| &*node.name));
-        let question = format!("Stop cluster {}?", Target::of_directory(&directory).name());
+        let running = running.map(|node| node.name.clone()).collect();
+        Ok(LocalNodes { cluster: Target::of_directory(&directory).name(), directory, running })
+    }
+
+    fn plan(&self, _: &Cluster, nodes: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let LocalNodes { cluster, directory, running } = nodes;
         let now =
             if running.is_empty() { "no node runs".to_owned() } else { format!("running: {}", running.join(", ")) };
         let note =
             if self.now { "Running jobs are released at once." } else { "Running jobs get some time to finish." };
-        Ok(Bound::as_given(Preview {
+        let mut preview = Preview {
             note: note.into(),
-            undo: "up".into(),
             loses_quorum: true,
-            ..Preview::new(question, now, "all local nodes are stopped; their data is kept")
-        }))
+            ..Preview::new(format!("Stop cluster {cluster}?"), now, "all local nodes are stopped; their data is kept")
+        };
+        // `up` would also start a node that is down now.
+        if running.len() == directory.file.nodes.len() {
+            preview = preview.with_undo(&["up"]);
+        }
+        Ok((directory.clone(), preview))
+    }
+
+    async fn apply(&self, directory: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        down(&directory, self.now, &context.out).await?;
+        Ok(Outcome::PRINTED)
     }
 }
 
-async fn down(cluster_args: &ClusterArgs, is_now: bool, out: &Out) -> Result<(), Failure> {
-    let directory = ClusterDirectory::open(&cluster_args.local_dir("down")?)?;
+async fn down(directory: &ClusterDirectory, is_now: bool, out: &Out) -> Result<(), Failure> {
     let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
-    join_all(nodes.iter().map(|node| ready::adopt(&directory, node))).await;
+    join_all(nodes.iter().map(|node| ready::adopt(directory, node))).await;
     let notice = (!is_now).then(|| directory.tell_if_jobs_take_long(out.caller.clone()));
     let stopped = if is_now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
     drop(notice);

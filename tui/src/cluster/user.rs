@@ -1,29 +1,37 @@
 //! `user` and `token`: manage the users of a cluster with TLS.
 
+mod request;
+
 use std::time::Duration;
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{CALL_TIMEOUT, Target},
     commands::{
-        ActionKind, Bound, BoundPreview, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview,
-        Roles, Shown, roles,
+        ActionKind, Change, Chosen, Cluster, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview,
+        Risk, Roles, Shown, Statuses, roles, words,
     },
     failure::Failure,
+    object::ObjectId,
     read::{
-        Reader,
-        users::{self, describe_grant, grant_values, role_list, user_json, user_row},
+        access::{AccessList, Account},
+        users::{describe_grant, grant_values, role_list},
     },
-    text::{Table, count, day, duration, ms, now_ms, row::Row},
+    text::{
+        Table, day, duration, ms,
+        nearest::{nearest, unknown_name},
+        now_ms,
+        row::Row,
+    },
 };
 use raftdeck_shared::{
+    cluster::check_name,
     identity::Role,
     plain::plain,
-    wire::{self, change_user_request::Change},
+    wire::{self, change_user_request::Change as Asked},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::Out;
+use self::request::{Facts, Plan, check_user_name, no_user, read_list};
 
 #[derive(Clone, Debug, Args)]
 pub struct Set {
@@ -40,26 +48,14 @@ pub struct Set {
     key_prefix: Vec<String>,
     #[command(flatten)]
     merge: Merge,
-    #[arg(skip)]
-    condition: Condition<Option<wire::User>>,
 }
 
 impl Set {
     /// Returns the rights that the user has afterwards.
-    fn applied_to(&self, old: Option<&wire::User>) -> Result<wire::Grant, Failure> {
-        let name = &self.name;
-        let kept = match old {
-            _ if !self.merge.is_set => wire::Grant::default(),
-            Some(user) if user.disabled => {
-                return Err(
-                    format!("user {name} is disabled; to enable it, name all its rights without --merge").into()
-                );
-            }
-            Some(user) => user.grant.clone().unwrap_or_default(),
-            None if self.role.is_empty() => {
-                return Err(format!("there is no user {name}; to add it, name its --role").into());
-            }
-            None => wire::Grant::default(),
+    fn applied_to(&self, list: Option<&AccessList>) -> Result<wire::Grant, Failure> {
+        let kept = match list {
+            Some(list) if self.merge.is_set => self.merged_with(list)?,
+            Some(_) | None => wire::Grant::default(),
         };
         let named_or = |named: &[String], kept: &[String]| if named.is_empty() { kept } else { named }.to_vec();
         let roles = named_or(&Vec::from_iter(self.role.iter().map(Role::to_string)), kept.all_roles());
@@ -75,6 +71,55 @@ impl Set {
         }
         Ok(grant)
     }
+
+    /// Returns the rights that `--merge` starts from.
+    fn merged_with(&self, list: &AccessList) -> Result<wire::Grant, Failure> {
+        let name = &self.name;
+        match list.user(name) {
+            Some(user) if user.disabled => {
+                Err(format!("user {name} is disabled; to enable it, name all its rights without --merge").into())
+            }
+            Some(user) => Ok(user.grant.clone().unwrap_or_default()),
+            None if self.role.is_empty() => Err(no_user(list, name)),
+            None => Ok(wire::Grant::default()),
+        }
+    }
+}
+
+/// A new name is no mistake in itself, so it gets a warning only if it resembles a known one.
+pub(super) fn similar_name<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
+    let similar = nearest(name, known)?;
+    (similar != name).then(|| format!("the name {name:?} is new; did you mean {similar:?}?"))
+}
+
+/// Names what a user loses despite `--merge`, under which an option still replaces its whole list.
+fn dropped_by_merge(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<String> {
+    let mut lists = vec![
+        ("--queue", &old.queues[..], &new.queues[..]),
+        ("--key-prefix", &old.key_prefixes[..], &new.key_prefixes[..]),
+    ];
+    // Replacing the only role is the usual way to change it.
+    if old.all_roles().len() > 1 {
+        lists.push(("--role", old.all_roles(), new.all_roles()));
+    }
+    let mut warnings = Vec::new();
+    for (option, before, after) in lists {
+        let mut lost = before.to_vec();
+        lost.retain(|item| !after.contains(item));
+        if !lost.is_empty() {
+            warnings.push(format!(
+                "user {name} loses {}: {option} replaces the whole list, also with --merge",
+                lost.join(", ")
+            ));
+        }
+    }
+    if old.queues.is_empty() && !new.queues.is_empty() {
+        warnings.push(format!("user {name} loses all other queues"));
+    }
+    if !is_limited(old) && is_limited(new) {
+        warnings.push(format!("user {name} may no longer use all keys"));
+    }
+    warnings
 }
 
 /// Names the rights that a user gains because an option was left out.
@@ -102,39 +147,44 @@ fn is_limited(grant: &wire::Grant) -> bool {
     !grant.queues.is_empty() || !grant.key_prefixes.is_empty()
 }
 
-impl Execute for Set {
+impl Change for Set {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let old = if self.merge.is_set { find(&context.target()?, &self.name).await? } else { None };
-        let grant = self.applied_to(old.as_ref())?;
-        let done = format!("has the {}", describe_grant(&grant));
-        change_user(context, &self.name, &self.condition, Change::Set(grant), &done).await
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        check_user_name(&self.name)?;
+        let list = if self.merge.is_set {
+            Some(read_list(context).await?)
+        } else {
+            context.for_warning(read_list(context)).await?
+        };
+        let grant = self.applied_to(list.as_ref())?;
+        Facts::with_list(context, &self.name, Asked::Set(grant), list).await
     }
-}
 
-impl BoundPreview for Set {
-    fn is_guarded(&self) -> bool {
-        true
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let old = find(&context.target()?, &self.name).await?;
-        let new = self.applied_to(old.as_ref())?;
-        let mut preview = Preview::new(
-            format!("Set the rights of user {}?", self.name),
-            summary(old.as_ref()),
-            format!("{}; also on open connections", describe_grant(&new)),
-        );
-        if let Some(user) = &old {
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let name = &self.name;
+        let new = self.applied_to(facts.list.as_ref())?;
+        let after = format!("{}; also on open connections", describe_grant(&new));
+        let (plan, mut preview) = facts.plan(format!("Set the rights of user {name}?"), &after)?;
+        if let Some(user) = facts.user() {
+            let old = user.grant.clone().unwrap_or_default();
             if !user.disabled {
-                preview.changes =
-                    Difference::between(grant_values(&user.grant.clone().unwrap_or_default()), grant_values(&new));
+                preview.changes = Difference::between(grant_values(&old), grant_values(&new));
             }
-            preview.warnings = widened(user, &new);
+            preview.warnings = if self.merge.is_set { dropped_by_merge(name, &old, &new) } else { widened(user, &new) };
         }
-        Ok(Bound::to(preview, Self { condition: Condition::Unchanged(old), ..self.clone() }))
+        if let Some(list) = &facts.list {
+            preview.hints.extend(similar_name(name, list.names()));
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        plan.change_rights(context).await
     }
 }
 
@@ -146,7 +196,12 @@ impl Execute for List {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        list(&context.target()?, &context.out).await?;
+        let out = &context.out;
+        let list = read_list(context).await?;
+        out.print(&list.json(), || TABLE.text(out.columns, &Vec::from_iter(list.accounts().map(table_row))))?;
+        if let Some(warning) = list.warning() {
+            out.warn(warning);
+        }
         Ok(Outcome::PRINTED)
     }
 }
@@ -155,32 +210,46 @@ impl Execute for List {
 pub struct Disable {
     /// Name of the user or the certificate
     name: String,
-    #[arg(skip)]
-    condition: Condition<Option<wire::User>>,
 }
 
-impl Execute for Disable {
+impl Change for Disable {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        change_user(context, &self.name, &self.condition, Change::Disable(true), "is disabled").await
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Facts::read(context, &self.name, Asked::Disable(true)).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let name = &self.name;
+        let (plan, mut preview) =
+            facts.plan(format!("Disable user {name}?"), "its tokens are revoked, and its certificates are refused")?;
+        // An unknown name is not refused, because a certificate from another CA may not have been presented yet.
+        if let Some(list) = &facts.list {
+            preview.hints.extend(unknown_name("user or certificate", name, list.names()));
+        }
+        // The first attempt with a typo has made that name known.
+        if facts.user().is_some_and(|user| user.disabled) {
+            preview.hints.push(format!("user {name} was disabled already"));
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        plan.change_rights(context).await
     }
 }
 
-impl BoundPreview for Disable {
-    fn is_guarded(&self) -> bool {
-        false
+impl ForRows for Disable {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Disable { name: chosen.user()? })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let old = find(&context.target()?, &self.name).await?;
-        let preview = Preview::new(
-            format!("Disable user {}?", self.name),
-            summary(old.as_ref()),
-            "its tokens are revoked, and its certificates are refused",
-        );
-        Ok(Bound::to(preview, Self { condition: Condition::Unchanged(old), ..self.clone() }))
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
     }
 }
 
@@ -188,48 +257,59 @@ impl BoundPreview for Disable {
 pub struct Remove {
     /// Name of the user
     name: String,
-    #[arg(skip)]
-    condition: Condition<Option<wire::User>>,
 }
 
-impl Execute for Remove {
+impl Change for Remove {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let done = "is removed; `user disable` would also refuse its certificates";
-        change_user(context, &self.name, &self.condition, Change::Remove(true), done).await
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Facts::read(context, &self.name, Asked::Remove(true)).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        facts.require_user()?;
+        let after = "its tokens are revoked, and its certificates have their own role";
+        let (plan, mut preview) = facts.plan(format!("Remove user {}?", self.name), after)?;
+        preview.warnings.extend(facts.account().and_then(gained_by_removal));
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        plan.change_rights(context).await
     }
 }
 
-impl BoundPreview for Remove {
-    fn is_guarded(&self) -> bool {
-        true
+impl ForRows for Remove {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Remove { name: chosen.user()? })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let old = find(&context.target()?, &self.name).await?;
-        let restricts = |user: &wire::User| {
-            let grant = user.grant.clone().unwrap_or_default();
-            user.disabled || is_limited(&grant) || !grant.all_roles().contains(&Role::Admin.to_string())
-        };
-        let warning = format!(
-            "a certificate named {} gets its own role for all queues and keys; `user disable` refuses it instead",
-            self.name
-        );
-        let preview = Preview {
-            warnings: Vec::from_iter(old.as_ref().is_some_and(restricts).then_some(warning)),
-            ..Preview::new(
-                format!("Remove user {}?", self.name),
-                summary(old.as_ref()),
-                "its tokens are revoked, and its certificates have their own role",
-            )
-        };
-        Ok(Bound::to(preview, Self { condition: Condition::Unchanged(old), ..self.clone() }))
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
     }
 }
 
-#[derive(Debug, Args)]
+/// Names the rights that certificates get back when the user with their name is removed.
+fn gained_by_removal(account: &Account) -> Option<String> {
+    let user = account.user.as_ref()?;
+    let grant = user.grant.clone().unwrap_or_default();
+    if !user.disabled && !is_limited(&grant) && grant.all_roles().contains(&Role::Admin.to_string()) {
+        return None;
+    }
+    // Even if none is listed, there may be a certificate that has not been presented yet.
+    let roles = Vec::from_iter(account.certified_roles());
+    let role = if roles.is_empty() { "its own role".to_owned() } else { format!("the role {}", role_list(&roles)) };
+    Some(format!(
+        "a certificate named {} gets {role} for all queues and keys; `user disable` refuses it instead",
+        account.name
+    ))
+}
+
+#[derive(Clone, Debug, Args)]
 pub struct CreateToken {
     /// Name of the user
     user: String,
@@ -238,36 +318,36 @@ pub struct CreateToken {
     valid_for: Duration,
 }
 
-impl Execute for CreateToken {
+impl Change for CreateToken {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
     const SHOWN: Shown = Shown::Page;
+    type Facts = Facts;
+    type Plan = Plan;
 
-    fn asks(&self) -> bool {
-        false
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let reply = change(&context.target()?, &self.user, Change::CreateTokenMs(ms(self.valid_for))).await?;
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Facts::read(context, &self.user, Asked::CreateTokenMs(ms(self.valid_for))).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        facts.require_user()?;
+        let last_day = day(now_ms().saturating_add(ms(self.valid_for)));
+        facts.plan(
+            format!("Create a token for user {}?", self.user),
+            &format!("a further token has these rights until {last_day}"),
+        )
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = plan.send(context).await?;
         let wire::TokenInfo { id, expires_ms } = reply.created.unwrap_or_default();
         let json = json!({ "user": self.user, "id": id, "token": reply.token, "expires_ms": expires_ms });
         Ok(Outcome::new(&json, plain(&reply.token)))
-    }
-}
-
-impl BoundPreview for CreateToken {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let user = find(&context.target()?, &self.user).await?;
-        let after =
-            format!("a further token has these rights until {}", day(now_ms().saturating_add(ms(self.valid_for))));
-        Ok(Bound::as_given(Preview {
-            undo: "token revoke".into(),
-            ..Preview::new(format!("Create a token for user {}?", self.user), summary(user.as_ref()), after)
-        }))
     }
 }
 
@@ -279,38 +359,61 @@ pub struct RevokeToken {
     id: String,
 }
 
-impl Execute for RevokeToken {
+impl Change for RevokeToken {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // The error does not repeat a wrong id, which may be the token itself.
+        check_name("token", &self.id).map_err(|_| "expected the id of a token, as `user list` shows it")?;
+        Facts::read(context, &self.user, Asked::RevokeToken(self.id.clone())).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        facts.require_user()?;
+        let token = facts.user().map(|user| self.find_token(user)).transpose()?;
+        let question = format!("Revoke token {} of user {}?", self.id, self.user);
+        let (plan, mut preview) = facts.plan(question, "calls with this token are refused")?;
+        if let Some(token) = token {
+            preview.now = format!("it is valid until {}", day(token.expires_ms));
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let RevokeToken { user, id } = self;
-        change(&context.target()?, user, Change::RevokeToken(id.clone())).await?;
+        // A token never changes, so its id is all the condition that is needed.
+        plan.send(context).await?;
         Ok(Outcome::new(&json!({ "user": user, "id": id }), format!("token {id} of user {user} is revoked")))
     }
 }
 
-impl BoundPreview for RevokeToken {
-    fn is_guarded(&self) -> bool {
-        false
+impl ForRows for RevokeToken {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Token { user, id }] = &chosen.objects[..] else { return Err(chosen.expected("one token")) };
+        Ok(RevokeToken { user: user.clone(), id: id.clone() })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let RevokeToken { user, id } = self;
-        let tokens = find(&context.target()?, user).await?.unwrap_or_default().tokens;
-        let token =
-            tokens.iter().find(|token| token.id == *id).ok_or_else(|| format!("user {user} has no token {id}"))?;
-        let preview = Preview::new(
-            format!("Revoke token {id} of user {user}?"),
-            format!("it is valid until {}", day(token.expires_ms)),
-            "calls with this token are refused",
-        );
-        // A token never changes, so its id is all the condition that is needed.
-        Ok(Bound::as_given(preview))
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.user, &self.id], &[])
     }
 }
 
-const TABLE: Table<6> = Table {
+impl RevokeToken {
+    fn find_token<'a>(&self, user: &'a wire::User) -> Result<&'a wire::TokenInfo, Failure> {
+        if let Some(token) = user.tokens.iter().find(|token| token.id == self.id) {
+            return Ok(token);
+        }
+        let similar = nearest(&self.id, user.tokens.iter().map(|token| &token.id));
+        let advice = similar.map(|id| format!("; did you mean {id:?}?")).unwrap_or_default();
+        Err(format!("user {} has no token {}{advice}", self.user, self.id).into())
+    }
+}
+
+const TABLE: Table<7> = Table {
     columns: [
         ("USER", "user"),
         ("ROLE", "role"),
@@ -318,62 +421,20 @@ const TABLE: Table<6> = Table {
         ("QUEUES", "queues"),
         ("KEYS", "keys"),
         ("TOKENS", "tokens"),
+        ("CERTIFICATES", "certificates"),
     ],
     short: None,
-    optional: &[],
+    optional: &[6],
 };
 
-async fn find(target: &Target, name: &str) -> Result<Option<wire::User>, Failure> {
-    let users = users::read(&Reader::of(target)?).await?;
-    Ok(users.into_iter().find(|user| user.name == name))
-}
-
-/// Describes a user for a question.
-fn summary(user: Option<&wire::User>) -> String {
-    let Some(user) = user else { return "there is no such user".into() };
-    if user.disabled {
-        return "disabled".into();
-    }
-    let grant = user.grant.clone().unwrap_or_default();
-    format!("{}; {}", describe_grant(&grant), count(user.tokens.len(), "token"))
-}
-
-async fn change_user(
-    context: &Context,
-    name: &str,
-    condition: &Condition<Option<wire::User>>,
-    asked: Change,
-    done: &str,
-) -> Result<Outcome, Failure> {
-    let target = context.target()?;
-    condition.check(&format!("user {name}"), find(&target, name)).await?;
-    let reply = change(&target, name, asked).await?;
-    Ok(Outcome::new(&json!({ "user": name, "index": reply.index }), format!("user {name} {done}")))
-}
-
-async fn change(target: &Target, name: &str, change: Change) -> Result<wire::ChangeUserReply, Failure> {
-    let request = wire::ChangeUserRequest { name: name.to_owned(), change: Some(change) };
-    let reply = target.client_of_caller()?.change_user(request, CALL_TIMEOUT).await?;
-    if !reply.unconfirmed_nodes.is_empty() && reply.created.is_none() {
-        let nodes = plain(&reply.unconfirmed_nodes.join(", "));
-        target.caller.tell(&format!("not confirmed by {nodes}: the old rights apply there until it hears the leader"));
-    }
-    Ok(reply)
-}
-
-async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let users = users::read(&Reader::of(target)?).await?;
-    let json = json!({ "users": Value::from_iter(users.iter().map(user_json)) });
-    out.print(&json, || TABLE.text(out.columns, &Vec::from_iter(users.iter().map(table_row))))
-}
-
-fn table_row(user: &wire::User) -> Row {
-    let mut row = user_row(user);
-    let grant = user.grant.clone().unwrap_or_default();
-    let tokens: Vec<_> =
-        user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))).collect();
-    if user.disabled {
-        row = row.field("disabled", "yes").field("role", role_list(grant.all_roles()));
+fn table_row(account: &Account) -> Row {
+    let mut row = account.row();
+    let mut tokens = Vec::new();
+    if let Some(user) = &account.user {
+        tokens.extend(user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))));
+        if user.disabled {
+            row = row.field("disabled", "yes");
+        }
     }
     // The console counts the tokens, because it has a list of its own for them.
     row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });

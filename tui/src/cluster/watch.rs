@@ -23,7 +23,7 @@ use raftdeck_control::{
 };
 use raftdeck_shared::{
     describe::{describe, kind},
-    ids::NodeId,
+    ids::{GroupId, NodeId},
     plain::plain,
     wire::{Observation, Topic, observation::What},
 };
@@ -162,7 +162,7 @@ impl Streams {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Watch {
     /// Print lines, as always: for scripts that say so
     #[arg(long, hide = true)]
@@ -180,6 +180,10 @@ impl Execute for Watch {
         let target = View::complete(context.target()?).await;
         run(&self.group.select(target).await?, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Watch { group: self.group.default_to(group)?, ..self.clone() })
     }
 }
 

@@ -26,11 +26,7 @@ use futures_util::future::join_all;
 use raftdeck_control::{
     caller::Caller,
     cluster::{
-        CALL_TIMEOUT, Target, View,
-        groups::{State, only},
-        members::name,
-        one_node,
-        view::log_end,
+        CALL_TIMEOUT, Target, View, groups::State, members::name, one_node, reports::selected_replica, view::log_end,
     },
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
@@ -294,12 +290,12 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
 
 /// Returns the nodes as they were at the start. Errors of the file begin with `place`.
 async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View, Failure> {
-    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?.listing_groups();
-    let groups = view.groups();
+    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?;
+    let health = view.health();
     let room = Room::of(file, &view)?;
     let mut has_copy = false;
-    for group in &groups {
-        let target = Target { group: (groups.len() > 1).then_some(group.id), ..target.clone() };
+    for group in health.groups() {
+        let target = Target { group: health.has_several_groups().then_some(group.id), ..target.clone() };
         let timeout = if group.state >= State::NoQuorum { NO_QUORUM_TIMEOUT } else { CALL_TIMEOUT };
         let is_copied = copy(&target, timeout, file, place, &room).await.map_err(|why| match target.group {
             Some(group) => format!("group {}: {}", group.0, why.message()).into(),
@@ -380,7 +376,7 @@ async fn copy(
 /// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
 fn replicas(view: &View) -> Vec<Source> {
     let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
-    rows.retain(|(_, status)| status.last > 0 && !status.second_copy && !only(status).lacks_state);
+    rows.retain(|(_, status)| status.last > 0 && !status.second_copy && !selected_replica(status).lacks_state);
     let mut asked =
         Vec::from_iter(rows.into_iter().flat_map(|(row, status)| [(row, status, false), (row, status, true)]));
     asked.order_by_key(|(_, status, is_partial)| (Reverse((status.generation, log_end(status))), *is_partial));
@@ -394,7 +390,9 @@ fn replicas(view: &View) -> Vec<Source> {
 
 /// Appends an empty database for a group.
 fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> anyhow::Result<()> {
-    let (groups, directory) = (view.groups(), tempfile::tempdir()?);
+    let health = view.health();
+    let groups = health.groups();
+    let directory = tempfile::tempdir()?;
     let files = Directory::open(directory.path())?;
     let at_ms = view.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
     backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;

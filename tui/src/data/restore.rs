@@ -14,6 +14,7 @@ use std::{
     fs::File,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Instant,
 };
 
@@ -22,9 +23,7 @@ use clap::Args;
 use raftdeck_control::{
     caller::Caller,
     cluster::ClusterArgs,
-    commands::{
-        ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown,
-    },
+    commands::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     failure::Failure,
     launch::{CLUSTER_FILE, ClusterDirectory, new_cluster_id},
     text::{count, ms, shell_path},
@@ -50,7 +49,7 @@ use crate::{
     cluster::up::{NewCluster, existing},
 };
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Restore {
     /// File written by `backup`, or by `etcdctl snapshot save`; `-` reads stdin
     file: PathBuf,
@@ -67,43 +66,39 @@ pub struct Restore {
     drop_settings: bool,
 }
 
-impl Execute for Restore {
+impl Change for Restore {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, self, &context.out).await?;
+    type Facts = Arc<Checked>;
+    type Plan = Arc<Checked>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Ok(Arc::new(check_all(&context.cluster_args, self, &context.out).await?))
+    }
+
+    fn plan(&self, _: &Cluster, checked: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Checked { plan, headers, .. } = &**checked;
+        let into = plan.cluster_dir.clone().or_else(|| self.data.clone()).unwrap_or_default();
+        let jobs = count(headers.iter().map(|header| header.jobs as usize).sum(), "job");
+        let now = format!("{} without data", count(plan.nodes.len(), "node"));
+        let after =
+            format!("a new cluster has {jobs} in {}, with the keys and users", count(plan.file.groups.count, "group"));
+        let question = format!("Restore {} into {}?", self.file.display(), into.display());
+        Ok((Arc::clone(checked), Preview::new(question, now, after)))
+    }
+
+    async fn apply(&self, checked: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        write(&checked, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
 }
 
-impl BoundPreview for Restore {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let cluster_dir = match &self.data {
-            Some(data) => data.clone(),
-            None => context.cluster_args.local_dir("restore")?,
-        };
-        let of_stdin = if self.file == Path::new("-") { Some(copy_stdin()?) } else { None };
-        let source = of_stdin.as_ref().map_or(&*self.file, NamedTempFile::path);
-        let of_etcd = etcd::convert(source).map_err(|error| format!("{}: {error}", source.display()))?;
-        let headers = check(of_etcd.as_ref().map_or(source, |converted| converted.backup.path()))?;
-        let jobs = count(headers.iter().map(|header| header.jobs as usize).sum(), "job");
-        let now = if cluster_dir.exists() { "that folder exists" } else { "there is no such folder" };
-        let after = format!("a new cluster has {jobs} in {}, with the keys and users", count(headers.len(), "group"));
-        Ok(Bound::as_given(Preview {
-            note: "A restore never overwrites the data of a node.".into(),
-            ..Preview::new(format!("Restore {} into {}?", self.file.display(), cluster_dir.display()), now, after)
-        }))
-    }
-}
-
 /// The directories to prepare.
+#[derive(Clone)]
 struct Plan {
     file: ClusterFile,
     nodes: Vec<(NodeEntry, PathBuf)>,
@@ -111,7 +106,19 @@ struct Plan {
     cluster_dir: Option<PathBuf>,
 }
 
-async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<(), Failure> {
+/// A backup that fits the directories for which it is meant.
+pub struct Checked {
+    plan: Plan,
+    backup: PathBuf,
+    headers: Vec<BackupHeader>,
+    notes: Vec<String>,
+    of_etcd: Option<etcd::Converted>,
+    /// The copy of stdin is deleted when this is dropped.
+    _of_stdin: Option<NamedTempFile>,
+    start: Instant,
+}
+
+async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<Checked, Failure> {
     let start = Instant::now();
     let of_stdin = if args.file == Path::new("-") { Some(copy_stdin()?) } else { None };
     let source = of_stdin.as_ref().map_or(&*args.file, NamedTempFile::path);
@@ -138,16 +145,26 @@ async fn run(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<()
     if !args.drop_settings && of_etcd.is_none() {
         check_settings(args, source, old.as_ref(), &plan, out).await?;
     }
+    crate::cluster::init::warn_of_few_replicas(&plan.file, out);
     let has_users = header.source() != BackupSource::None;
     let notes = of_etcd.as_ref().map_or_else(
         || settings::describe(old.as_ref(), &plan.file, has_users),
         |converted| converted.notes(&plan.file),
     );
+    plan.check()?;
+    Ok(Checked { plan, backup, headers, notes, of_etcd, _of_stdin: of_stdin, start })
+}
+
+async fn write(checked: &Checked, out: &Out) -> Result<(), Failure> {
+    let Checked { headers, notes, of_etcd, start, .. } = checked;
+    let plan = checked.plan.clone();
+    let backup = checked.backup.clone();
+    let header = &headers[0];
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, cluster_dir) = (plan.file.cluster_id.clone(), plan.cluster_dir.clone());
     blocking("the state is written for each node", move || plan.execute(&backup)).await?;
     let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
-    let (gaps, mut lines) = gaps(&headers);
+    let (gaps, mut lines) = gaps(headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
     let took_ms = ms(start.elapsed());
     let json = json!({
@@ -293,19 +310,23 @@ impl Plan {
         Ok(Plan { file: cluster_dir.file, nodes, cluster_dir: Some(dir) })
     }
 
+    /// Fails if a node cannot be prepared. It creates no directory.
+    fn check(&self) -> Result<(), Failure> {
+        for (node, data) in &self.nodes {
+            restore::founders(&self.file, node.id)?;
+            if data.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+                open_new(data)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
     fn execute(&self, backup: &Path) -> Result<(), String> {
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
-        let mut directories = Vec::new();
-        for (_, data) in &self.nodes {
-            let directory = Directory::open(data).map_err(|e| failed(data, &e))?;
-            if !directory.is_new().map_err(|e| failed(data, &e))? {
-                return Err(failed(data, &BackupError::NotNew));
-            }
-            directories.push(directory);
-        }
+        let directories = self.nodes.iter().map(|(_, data)| open_new(data)).collect::<Result<Vec<_>, _>>()?;
         for (place, (node, data)) in self.nodes.iter().enumerate() {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
             let restored = File::open(backup)
@@ -326,4 +347,14 @@ impl Plan {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// Opens or creates a data directory, unless it has the data of a node.
+fn open_new(data: &Path) -> Result<Directory, String> {
+    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
+    let directory = Directory::open(data).map_err(|error| failed(&error))?;
+    if !directory.is_new().map_err(|error| failed(&error))? {
+        return Err(failed(&BackupError::NotNew));
+    }
+    Ok(directory)
 }

@@ -40,7 +40,7 @@ impl Execute for ListArgs {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        list(&context.target()?, self, &context.out).await?;
+        list(self, context).await?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -122,13 +122,16 @@ fn describe(job: &wire::Job) -> String {
     words
 }
 
-async fn list(target: &Target, args: &ListArgs, out: &Out) -> Result<(), Failure> {
+async fn list(args: &ListArgs, context: &Context) -> Result<(), Failure> {
+    let target = context.target()?;
+    let out = &context.out;
     let client = target.client_of_caller()?;
     if args.summary {
-        return filter::summarize(&client, args.filter.request(), &target.caller).await?.print(out);
+        return filter::summarize(&client, &args.filter, context).await?.print(out);
     }
     let request = wire::ListRequest { before_id: args.before.unwrap_or(0), limit: args.limit, ..args.filter.request() };
     let reply = filter::search(&client, request, &target.caller).await?;
+    args.filter.warn_of_mistakes(reply.jobs.len() as u64, context).await;
     let jobs: Vec<Value> = reply.jobs.iter().map(in_list).collect();
     // A node of an earlier release does not say where the next page begins.
     let last = reply.jobs.last().map_or(0, |job| job.id);

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
     cluster::{CALL_TIMEOUT, Target},
-    commands::{ActionKind, Cluster, Context, Execute, Impact, LivePreview, Outcome, Preview, Roles, Shown, roles},
+    commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
     failure::Failure,
     load::{Load, News, Totals},
     signals::Signals,
@@ -21,7 +21,7 @@ use crate::Out;
 /// Rows between two heads of the table.
 const ROWS_PER_HEAD: u64 = 20;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct LoadArgs {
     /// Jobs per second
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -31,31 +31,35 @@ pub struct LoadArgs {
     length: Option<Duration>,
 }
 
-impl Execute for LoadArgs {
+impl Change for LoadArgs {
     const ROLES: Roles = roles::SUBMITTERS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    fn asks(&self) -> bool {
-        false
+    type Facts = Option<Cluster>;
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(async { Cluster::gather(&context.target()?).await }).await
     }
-}
 
-impl LivePreview for LoadArgs {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+    fn plan(&self, _: &Cluster, cluster: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(cluster) = cluster else { return Ok(((), Preview::default())) };
         let end = self
             .length
             .map_or("until it is stopped".to_owned(), |length| format!("for {}", values::format_duration(length)));
-        Ok(Preview::new(
-            "Submit test jobs?",
-            cluster.describe(&cluster.network),
-            format!("{} jobs a second arrive, {end}; some fail on purpose", self.rate),
-        ))
+        let after = format!("{} jobs a second arrive, {end}; some fail on purpose", self.rate);
+        Ok(((), Preview::new("Submit test jobs?", cluster.quorum(), after)))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
     }
 }
 

@@ -4,15 +4,13 @@ use std::{ops::Range, str::FromStr};
 
 use raftdeck_shared::moment;
 
-use crate::Out;
-
 /// As unix seconds, these numbers are the years 2001 to 5138. As milliseconds, they are 1970 to 1973.
 const UNIX_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 
 /// RFC 3339 or unix milliseconds. Scripts pass small numbers such as 1 for "long ago", so only unix seconds are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Moment {
-    unix_ms: u64,
+    pub(super) unix_ms: u64,
     /// The number may have been meant as a date or a time of day.
     is_doubtful: bool,
 }
@@ -36,13 +34,12 @@ impl FromStr for Moment {
 }
 
 impl Moment {
-    /// Returns the unix milliseconds, after a warning if they are doubtful.
-    pub(super) fn resolve(self, option: &str, out: &Out) -> u64 {
-        if self.is_doubtful {
-            let time = moment::rfc3339(self.unix_ms);
-            out.warn(&format!("{option} {} is read as unix milliseconds: {time}", self.unix_ms));
+    /// Returns a warning if the value of this option is doubtful.
+    pub(super) fn warning(self, option: &str) -> Option<String> {
+        if !self.is_doubtful {
+            return None;
         }
-        self.unix_ms
+        Some(format!("{option} {} is read as unix milliseconds: {}", self.unix_ms, moment::rfc3339(self.unix_ms)))
     }
 }
 

@@ -102,6 +102,7 @@ impl JobArgs {
             expires_ms: self.expires.map(ms),
             suspended: self.suspended,
             allow_unknown_handler: self.allow_unknown_handler,
+            retry_of: 0,
             // The commands that have these set them.
             payload: Default::default(),
             idempotency_key: String::new(),
@@ -171,6 +172,7 @@ pub(super) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<N
         run_at_ms: None,
         idempotency_key: String::new(),
         fence: None,
+        retry_of: 0,
     })
 }
 

@@ -21,16 +21,18 @@ use clap::{
 };
 use raftdeck_control::{
     caller::Caller,
-    cluster::{CALL_TIMEOUT, Target},
-    commands::{ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    cluster::{CALL_TIMEOUT, Target, View, groups::State},
+    commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
     failure::Failure,
     progress::ProgressLine,
+    read::{Reader, Routes, queues},
     submission,
     text::{add_bytes, excerpt, job_output, job_state, values},
 };
 use raftdeck_jobs::{JobState, limits};
 use raftdeck_shared::{
     client::{Client, ClientError},
+    groups::GroupSet,
     ids::JobId,
     plain::plain,
     query::error_line,
@@ -44,7 +46,7 @@ use crate::Out;
 /// If a payload is too large, this much more is read to say how large it is.
 const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Submit {
     /// Handler that runs the job: echo, sleep, fail, or one from the cluster file or a worker
     handler: String,
@@ -82,16 +84,37 @@ pub struct Submit {
     within: Duration,
 }
 
-impl Execute for Submit {
+/// The jobs to submit.
+#[derive(Clone, Debug)]
+pub struct Submission {
+    /// Without files, this is the one job.
+    template: NewJob,
+    /// The files of each bulk request.
+    bulks: Vec<Vec<PathBuf>>,
+    /// The jobs that wait in the queue, if a preview is shown.
+    waiting: Option<u64>,
+}
+
+impl Submission {
+    fn file_count(&self) -> usize {
+        self.bulks.iter().map(Vec::len).sum()
+    }
+}
+
+impl Change for Submit {
     const ROLES: Roles = roles::SUBMITTERS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Submission;
+    type Plan = Submission;
 
     fn subject(&self) -> Option<&str> {
         Some(&self.handler)
     }
 
-    fn asks(&self) -> bool {
-        false
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
     fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
@@ -101,39 +124,49 @@ impl Execute for Submit {
         refuse_stdin(self.payload.as_deref())
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
-    }
-}
-
-impl BoundPreview for Submit {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let job = self.job.job(&self.handler, self.at.map(|at| at.resolve("--at", &context.out)))?;
-        let files = files(self, &context.out)?;
-        bulks(&files)?;
-        let cluster = Cluster::for_preview(&context.target()?).await?;
-        if let Some(node) = &self.node {
-            cluster.node(node)?;
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // Warnings about the input come at once, because --wait may take long.
+        if let Some(warning) = self.at.and_then(|at| at.warning("--at")) {
+            context.out.warn(&warning);
         }
+        let mut template = NewJob {
+            idempotency_key: self.idempotency_key.clone().unwrap_or_default(),
+            fence: self.fence.clone().map(Box::new),
+            ..self.job.job(&self.handler, self.at.map(|at| at.unix_ms))?
+        };
+        let files = files(self, &context.out)?;
+        for (option, key) in [("--idempotency-key", &self.idempotency_key), ("--unique", &self.job.unique)] {
+            if let (count @ 2.., Some(_)) = (files.len(), key) {
+                return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
+            }
+        }
+        // A missing cluster is reported before anybody types a payload.
+        let target = context.target()?;
+        template.payload = payload(self.payload.as_deref(), &context.out.caller)?;
+        let bulks = bulks(&files)?;
+        let waiting = context.for_preview(count_waiting(&target, &template, self.node.as_deref())).await?;
+        Ok(Submission { template, bulks, waiting })
+    }
+
+    fn plan(&self, _: &Cluster, submission: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(waiting) = submission.waiting else { return Ok((submission.clone(), Preview::default())) };
+        let job = &submission.template;
         let to_node = self.node.as_ref().map(|node| format!(" to {node}, once")).unwrap_or_default();
-        let waiting = cluster.queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.waiting());
-        let jobs = values::count(files.len().max(1), "job");
-        let note =
-            job.unique.map(|unique| format!("If a job holds the unique key {}: {}.", unique.key, unique.if_exists));
-        Ok(Bound::as_given(Preview {
-            note: note.unwrap_or_default(),
-            undo: "cancel".into(),
-            ..Preview::new(
-                format!("Submit {jobs} for handler {}{to_node}?", job.handler),
-                format!("queue {} has {waiting} waiting", job.queue),
-                format!("{jobs} more"),
-            )
-        }))
+        let jobs = values::count(submission.file_count().max(1), "job");
+        let mut preview = Preview::new(
+            format!("Submit {jobs} for handler {}{to_node}?", job.handler),
+            format!("queue {} has {waiting} waiting", job.queue),
+            format!("{jobs} more"),
+        );
+        if let Some(unique) = &job.unique {
+            preview.note = format!("If a job holds the unique key {}: {}.", unique.key, unique.if_exists);
+        }
+        Ok((submission.clone(), preview))
+    }
+
+    async fn apply(&self, submission: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        send(&context.target()?, self, submission, &context.out).await?;
+        Ok(Outcome::PRINTED)
     }
 }
 
@@ -143,38 +176,45 @@ fn fence(text: &str) -> Result<Fence, &'static str> {
     fence.ok_or("expected a lock and a token such as nightly:17")
 }
 
-async fn run(target: &Target, args: &Submit, out: &Out) -> Result<(), Failure> {
-    let template = NewJob {
-        idempotency_key: args.idempotency_key.clone().unwrap_or_default(),
-        fence: args.fence.clone().map(Box::new),
-        ..args.job.job(&args.handler, args.at.map(|at| at.resolve("--at", out)))?
-    };
-    let files = files(args, out)?;
-    for (option, key) in [("--idempotency-key", &args.idempotency_key), ("--unique", &args.job.unique)] {
-        if let (count @ 2.., Some(_)) = (files.len(), key) {
-            return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
-        }
+/// Counts the waiting jobs of a queue, and fails if no node could take another one. Only a preview pays for asking every node.
+async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Result<u64, Failure> {
+    let view = View::gather(target).await.reached()?;
+    if let Some(node) = node
+        && view.row(node)?.status.is_none()
+    {
+        return Err(format!("{node} is not reachable").into());
     }
+    let health = view.health();
+    let holders = GroupSet::of_new_job(job, health.groups().len())?;
+    if !holders.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
+        return Err(format!("queue {} takes no job: there is no quorum", job.queue).into());
+    }
+    let queues = queues::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await?.found;
+    Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
+}
+
+async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out) -> Result<(), Failure> {
+    let file_count = submission.file_count();
+    let Submission { template, bulks, .. } = submission;
     let client = target.client_of_caller()?;
     let wait = args.wait.then_some(args.within);
-    if files.is_empty() {
-        let job = NewJob { payload: payload(args.payload.as_deref(), &out.caller)?, ..template };
+    if file_count == 0 {
         let submitted = match &args.node {
-            Some(node) => submission::once(target, node, job).await?,
-            None => submission::with_retries(target, job).await?,
+            Some(node) => submission::once(target, node, template).await?,
+            None => submission::with_retries(target, template).await?,
         };
         return finish(&client, &[(submitted, None)], wait, out).await;
     }
-    let is_single = args.bulk.is_empty() && files.len() == 1;
+    let is_single = args.bulk.is_empty() && file_count == 1;
     let mut waiting = Vec::new();
     let (mut done, progress) = (0, ProgressLine::new(&target.caller));
-    for bulk in bulks(&files)? {
-        progress.count("submitting jobs", done as u64, Some(files.len() as u64));
+    for bulk in bulks {
+        progress.count("submitting jobs", done as u64, Some(file_count as u64));
         let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
         let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_TIMEOUT).await;
         let submitted = submitted.map_err(|error| match done {
             0 => error.to_string(),
-            _ => format!("{error}; {done} of {} jobs were submitted", files.len()),
+            _ => format!("{error}; {done} of {file_count} jobs were submitted"),
         })?;
         done += submitted.len();
         progress.clear();
@@ -356,10 +396,12 @@ pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> 
     let state = job_state(last_seen.as_ref().map_or(job.state, |seen| seen.state));
     match last_seen {
         Some(finished) if state.parse().is_ok_and(JobState::is_final) => Ok(finished),
-        _ => Err(format!(
-            "job {id} is still {state} at the end of the wait (--within); it was submitted at index {index}"
-        )
-        .into()),
+        unfinished => {
+            let reason = unfinished.map(|job| plain(&job.wait_reason)).unwrap_or_default();
+            let reason = if reason.is_empty() { reason } else { format!(", and waits: {reason}") };
+            let text = format!("job {id} is still {state} at the end of the wait (--within)");
+            Err(format!("{text}; it was submitted at index {index}{reason}").into())
+        }
     }
 }
 

@@ -4,10 +4,11 @@ use clap::Args;
 use raftdeck_control::{
     cluster::InGroup,
     commands::{
-        ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles,
-        condition::changed_meanwhile, roles,
+        ActionKind, Adjustable, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
+        condition::changed_meanwhile, roles, words,
     },
     failure::Failure,
+    object::ObjectId,
     text::{count, excerpt::one_line},
 };
 use raftdeck_shared::{
@@ -16,6 +17,7 @@ use raftdeck_shared::{
         self as pb,
         compare::{CompareResult, CompareTarget, TargetUnion},
     },
+    plain::escaped,
 };
 use serde_json::json;
 
@@ -27,35 +29,27 @@ pub struct Delete {
     range: Range,
     #[command(flatten)]
     group: InGroup,
-    /// The revision at which the question counted the keys.
-    #[arg(skip)]
-    counted_at: Option<i64>,
 }
 
-impl Execute for Delete {
+impl Change for Delete {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let keys = self.group.select(context.target()?).await?.keys()?;
-        let deleted = match self.counted_at {
-            Some(revision) => self.delete_counted(&keys, revision).await?,
-            None => keys.delete(self.range.keys()).await?,
-        };
-        Ok(Outcome::new(&json!({ "deleted": deleted }), format!("{deleted} deleted")))
-    }
-}
+    type Facts = Option<pb::RangeResponse>;
+    /// The revision at which the keys were counted.
+    type Plan = Option<i64>;
 
-impl BoundPreview for Delete {
-    fn is_guarded(&self) -> bool {
-        self.range.prefix && self.range.key.is_empty()
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let found = self.count(context);
+        if self.deletes_all() { context.for_warning(found).await } else { context.for_preview(found).await }
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let keys = self.group.select(context.target()?).await?.keys()?;
+    fn plan(&self, _: &Cluster, found: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let deletes_all = self.deletes_all();
+        let warnings = Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned()));
+        let Some(found) = found else { return Ok((None, Preview { warnings, ..Preview::default() })) };
         let Range { key, prefix } = &self.range;
-        let found = keys.range(pb::RangeRequest { limit: 1, ..self.range.keys().read() }).await?;
-        let deletes_all = self.is_guarded();
         let (question, now) = if *prefix {
             let question =
                 if deletes_all { "Delete ALL keys?".into() } else { format!("Delete the keys that begin with {key}?") };
@@ -69,17 +63,53 @@ impl BoundPreview for Delete {
         };
         let preview = Preview {
             note: "A client that holds a lock with a deleted key loses it.".into(),
-            warnings: Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned())),
-            undo: "none".into(),
+            warnings,
             deletes_all,
             ..Preview::new(question, now, "gone")
         };
-        let counted_at = Some(found.header.unwrap_or_default().revision);
-        Ok(Bound::to(preview, Delete { counted_at, ..self.clone() }))
+        Ok((Some(found.header.unwrap_or_default().revision), preview))
+    }
+
+    async fn apply(&self, counted_at: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        let deleted = match counted_at {
+            Some(revision) if context.is_confirmed() => self.delete_counted(&keys, revision).await?,
+            _ => keys.delete(self.range.keys()).await?,
+        };
+        Ok(Outcome::new(&json!({ "deleted": deleted }), format!("{deleted} deleted")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Delete {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Key(key)] = &chosen.objects[..] else { return Err(chosen.expected("one key")) };
+        let key = match str::from_utf8(key) {
+            Ok(text) if !text.contains('\0') => text.to_owned(),
+            _ => return Err(format!("key {} is binary, so no command can name it", escaped(key)).into()),
+        };
+        Ok(Delete { range: Range { key, prefix: false }, group: InGroup::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.range.key], &[])
     }
 }
 
 impl Delete {
+    fn deletes_all(&self) -> bool {
+        self.range.prefix && self.range.key.is_empty()
+    }
+
+    /// Counts the keys, and reads the first.
+    async fn count(&self, context: &Context) -> Result<pb::RangeResponse, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        Ok(keys.range(pb::RangeRequest { limit: 1, ..self.range.keys().read() }).await?)
+    }
+
     /// Deletes the keys in one transaction, unless the question at `revision` has not shown one of them.
     async fn delete_counted(&self, keys: &Keys, revision: i64) -> Result<i64, Failure> {
         let KeyRange { key, end } = self.range.keys();

@@ -5,7 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use clap::Args;
 use raftdeck_control::{
     cluster::{InGroup, Target},
-    commands::{ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, roles},
+    commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
     failure::Failure,
     text::duration,
 };
@@ -13,7 +13,7 @@ use raftdeck_shared::client::KeyRange;
 
 use super::held::{self, Hold};
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Lock {
     /// Name of the lock
     name: String,
@@ -30,32 +30,34 @@ pub struct Lock {
     command: Vec<OsString>,
 }
 
-impl Execute for Lock {
+impl Change for Lock {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
+    const STATUSES: Statuses = Statuses::Unused;
 
-    fn asks(&self) -> bool {
-        false
+    type Facts = Option<usize>;
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(count_contenders(context, self.group, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        Ok(((), preview("lock", &self.name, *contenders)))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         lock(&context.target()?, self).await?;
         Ok(Outcome::PRINTED)
     }
 }
 
-impl BoundPreview for Lock {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        Ok(Bound::as_given(preview(&self.group.select(context.target()?).await?, "lock", &self.name).await?))
-    }
-}
-
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Elect {
     /// Name of the election
     name: String,
@@ -72,28 +74,30 @@ pub struct Elect {
     command: Vec<OsString>,
 }
 
-impl Execute for Elect {
+impl Change for Elect {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
+    const STATUSES: Statuses = Statuses::Unused;
 
-    fn asks(&self) -> bool {
-        false
+    type Facts = Option<usize>;
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(count_contenders(context, self.group, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        Ok(((), preview("election", &self.name, *contenders)))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         elect(&context.target()?, self).await?;
         Ok(Outcome::PRINTED)
-    }
-}
-
-impl BoundPreview for Elect {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        Ok(Bound::as_given(preview(&self.group.select(context.target()?).await?, "election", &self.name).await?))
     }
 }
 
@@ -116,11 +120,14 @@ async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
     held::run(target, &Hold { key: name, limit: Some(1), value, ttl: *ttl, what }, command).await
 }
 
-async fn preview(target: &Target, kind: &str, name: &str) -> Result<Preview, Failure> {
+async fn count_contenders(context: &Context, group: InGroup, name: &str) -> Result<usize, Failure> {
+    let target = group.select(context.target()?).await?;
     let (keys, _) = target.keys()?.read_all(KeyRange::prefix(format!("{name}/"))).await?;
-    Ok(Preview::new(
-        format!("Wait for {kind} {name}?"),
-        format!("holders and waiters: {}", keys.len()),
-        "the command runs when it is its turn",
-    ))
+    Ok(keys.len())
+}
+
+fn preview(kind: &str, name: &str, contenders: Option<usize>) -> Preview {
+    let Some(contenders) = contenders else { return Preview::default() };
+    let now = format!("holders and waiters: {contenders}");
+    Preview::new(format!("Wait for {kind} {name}?"), now, "the command runs when it is its turn")
 }

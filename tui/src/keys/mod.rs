@@ -18,6 +18,7 @@ use raftdeck_control::{
 use raftdeck_shared::{
     client::{KeyRange, Keys},
     etcd::etcdserverpb::{KeyValue, event::EventType},
+    ids::GroupId,
     plain::plain,
 };
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ const TABLE: Table<3> = Table {
     optional: &[],
 };
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Get {
     #[command(flatten)]
     range: Range,
@@ -51,9 +52,13 @@ impl Execute for Get {
         get(&keys, &self.range, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Get { group: self.group.default_to(group)?, ..self.clone() })
+    }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Watch {
     #[command(flatten)]
     keys: Range,
@@ -73,6 +78,10 @@ impl Execute for Watch {
         let keys = self.group.select(context.target()?).await?.keys()?;
         watch(&keys, &self.keys, self.from.unwrap_or(0), &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Watch { group: self.group.default_to(group)?, ..self.clone() })
     }
 }
 
@@ -144,6 +153,10 @@ impl Execute for Services {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         services(&self.group.select(context.target()?).await?, &context.out).await?;
         Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Services { group: self.group.default_to(group)? })
     }
 }
 

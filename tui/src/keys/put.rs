@@ -5,10 +5,11 @@ use std::{ffi::OsString, time::Duration};
 use clap::Args;
 use raftdeck_control::{
     cluster::InGroup,
-    commands::{ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    commands::{ActionKind, Adjustable, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,
     text::{duration, excerpt::one_line},
 };
+use raftdeck_shared::etcd::etcdserverpb::KeyValue;
 use serde_json::json;
 
 use super::held::{self, Hold};
@@ -34,14 +35,25 @@ pub struct Put {
 }
 
 impl Put {
+    /// Reads the key. As in etcd, one that does not exist is at revision 0.
+    async fn stored(&self, context: &Context) -> Result<KeyValue, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        Ok(keys.get(self.key.clone()).await?.unwrap_or_default())
+    }
+
     fn not_at(&self, revision: i64) -> Failure {
         format!("{} was not written: it is not at revision {revision}", self.key).into()
     }
 }
 
-impl Execute for Put {
+impl Change for Put {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<KeyValue>;
+    /// The revision whose value the preview shows.
+    type Plan = Option<i64>;
 
     fn subject(&self) -> Option<&str> {
         Some(&self.key)
@@ -54,7 +66,30 @@ impl Execute for Put {
         Ok(())
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(self.stored(context)).await
+    }
+
+    fn plan(&self, _: &Cluster, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(old) = old else { return Ok((None, Preview::default())) };
+        if let Some(wanted) = self.if_revision
+            && wanted != old.mod_revision
+        {
+            return Err(self.not_at(wanted));
+        }
+        let exists = old.mod_revision > 0;
+        if exists && !self.command.is_empty() {
+            return Err(format!("key {} exists, so the command cannot hold it", self.key).into());
+        }
+        let now = if exists { one_line(&old.value) } else { "there is no such key".into() };
+        let mut preview = Preview::new(format!("Write key {}?", self.key), now, one_line(self.value.as_bytes()));
+        if old.lease != 0 {
+            preview.note = "The key loses its lease, and no longer expires.".into();
+        }
+        Ok((Some(old.mod_revision), preview))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let target = self.group.select(context.target()?).await?;
         let key = &self.key;
         let value = self.value.clone();
@@ -64,36 +99,15 @@ impl Execute for Put {
             return Ok(Outcome::PRINTED);
         }
         let keys = target.keys()?;
-        let revision = match self.if_revision {
+        let condition = if context.is_confirmed() { shown } else { self.if_revision };
+        let revision = match condition {
             None => keys.put(key.clone(), value).await?,
             Some(revision) => keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.not_at(revision))?,
         };
         Ok(Outcome::new(&json!({ "revision": revision }), format!("{key} written at revision {revision}")))
     }
-}
 
-impl BoundPreview for Put {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let keys = self.group.select(context.target()?).await?.keys()?;
-        let old = keys.get(self.key.clone()).await?;
-        let revision = old.as_ref().map_or(0, |old| old.mod_revision);
-        if let Some(wanted) = self.if_revision
-            && wanted != revision
-        {
-            return Err(self.not_at(wanted));
-        }
-        let mut preview = Preview::new(
-            format!("Write key {}?", self.key),
-            old.as_ref().map_or_else(|| "there is no such key".into(), |old| one_line(&old.value)),
-            one_line(self.value.as_bytes()),
-        );
-        if old.is_some_and(|old| old.lease != 0) {
-            preview.note = "The key loses its lease, and no longer expires.".into();
-        }
-        Ok(Bound::to(preview, Put { if_revision: Some(revision), ..self.clone() }))
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
     }
 }

@@ -3,8 +3,12 @@
 use clap::Args;
 use raftdeck_control::{
     cluster::{InGroup, Target},
-    commands::{ActionKind, Bound, BoundPreview, Condition, Context, Execute, Impact, Outcome, Preview, Roles, roles},
+    commands::{
+        ActionKind, Adjustable, Change, Chosen, Cluster, Condition, Context, ForRows, Impact, Outcome, Preview, Roles,
+        Statuses, roles,
+    },
     failure::Failure,
+    object::ObjectId,
     read::{Reader, keys},
     text::count,
 };
@@ -18,8 +22,6 @@ pub struct Revoke {
     lease: i64,
     #[command(flatten)]
     group: InGroup,
-    #[arg(skip)]
-    condition: Condition<Attached>,
 }
 
 fn lease_id(text: &str) -> Result<i64, &'static str> {
@@ -28,7 +30,7 @@ fn lease_id(text: &str) -> Result<i64, &'static str> {
 
 /// The keys of a lease.
 #[derive(Clone, Debug, PartialEq)]
-enum Attached {
+pub enum Attached {
     Counted {
         keys: usize,
         first: String,
@@ -37,40 +39,51 @@ enum Attached {
     Unknown,
 }
 
-impl Execute for Revoke {
+impl Change for Revoke {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = self.group.select(context.target()?).await?;
-        let lease = format!("{:x}", self.lease);
-        self.condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
-        target.keys()?.revoke(self.lease).await?;
-        Ok(Outcome::new(&json!({ "lease": lease }), format!("lease {lease} revoked")))
-    }
-}
+    type Facts = Option<Attached>;
+    type Plan = Option<Attached>;
 
-impl BoundPreview for Revoke {
-    fn is_guarded(&self) -> bool {
-        false
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(async { attached(&self.group.select(context.target()?).await?, self.lease).await }).await
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let old = attached(&self.group.select(context.target()?).await?, self.lease).await?;
-        let now = match &old {
+    fn plan(&self, _: &Cluster, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(old) = old else { return Ok((None, Preview::default())) };
+        let now = match old {
             Attached::Counted { keys: 0, .. } => "no keys".into(),
             Attached::Counted { keys, first } => format!("{}; the first is {first}", count(*keys, "key")),
             Attached::Unknown => "its keys are not counted: there are too many leases to search".into(),
         };
-        let preview = Preview {
-            undo: "none".into(),
-            ..Preview::new(
-                format!("Revoke lease {:x}?", self.lease),
-                now,
-                "the lease and its keys are gone; a lock that it held is free",
-            )
-        };
-        Ok(Bound::to(preview, Revoke { condition: Condition::Unchanged(old), ..self.clone() }))
+        let after = "the lease and its keys are gone; a lock that it held is free";
+        Ok((Some(old.clone()), Preview::new(format!("Revoke lease {:x}?", self.lease), now, after)))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = self.group.select(context.target()?).await?;
+        let lease = format!("{:x}", self.lease);
+        let condition = Condition::if_confirmed(shown, context);
+        condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
+        target.keys()?.revoke(self.lease).await?;
+        Ok(Outcome::new(&json!({ "lease": lease }), format!("lease {lease} revoked")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Revoke {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Lease(lease)] = chosen.objects[..] else { return Err(chosen.expected("one lease")) };
+        Ok(Revoke { lease, group: InGroup::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        vec![format!("{:x}", self.lease)]
     }
 }
 

@@ -13,71 +13,75 @@ use anyhow::Context as _;
 use futures_util::future::LocalBoxFuture;
 use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
 use raftdeck_control::{
-    cluster::{ClusterArgs, Target, View, ready, temporary::Temporary},
-    commands::{self, ANYBODY, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown},
+    cluster::{Target, View, ready, temporary::Temporary},
+    commands::{self, ANYBODY, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     failure::Failure,
     launch::{ClusterDirectory, binary, new_file, ports, process},
     signals::Signals,
 };
-use raftdeck_shared::{client::Credentials, cluster::Handler};
+use raftdeck_shared::{client::ClusterCredentials, cluster::Handler};
 use raftdeck_types::ordered::Collect as _;
 
 use crate::Out;
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct Bench {
     #[command(flatten)]
     args: Args,
 }
 
-impl Execute for Bench {
+/// The cluster to measure.
+#[derive(Debug)]
+pub enum Subject {
+    Throwaway,
+    Running { quorum: String },
+}
+
+impl Change for Bench {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::ChangesIfNamed;
     const RUNS: Runs = Runs::InShellOnly("the console would distort its figures");
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, &self.args, &context.out).await?;
+    type Facts = Subject;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // The environment does not count: a running cluster gets load only if this very call names it.
+        if !context.cluster_args.name_running() {
+            return Ok(Subject::Throwaway);
+        }
+        let cluster = context.for_preview(async { commands::Cluster::gather(&context.target()?).await }).await?;
+        Ok(Subject::Running { quorum: cluster.map(|cluster| cluster.quorum()).unwrap_or_default() })
+    }
+
+    fn plan(&self, _: &commands::Cluster, subject: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let plan =
+            raftdeck_bench::plan(&self.args, matches!(subject, Subject::Running { .. })).map_err(Failure::Usage)?;
+        let preview = match subject {
+            Subject::Throwaway => {
+                Preview::new("Run a benchmark?", "a throwaway cluster is started", "that cluster is removed")
+            }
+            Subject::Running { quorum } => Preview {
+                note: "Its finished jobs count against retention, so older ones may be deleted.".into(),
+                ..Preview::new(
+                    "Put the load of a benchmark on this cluster?",
+                    quorum,
+                    "other clients are slower until it ends",
+                )
+            },
+        };
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let cluster_args = &context.cluster_args;
+        let running = if cluster_args.name_running() { Some(Target::find(cluster_args)?) } else { None };
+        let measured = measure_all(&plan, running.as_ref(), cluster_args.dir.as_deref(), &context.out);
+        Signals::listen().context("bench")?.or("bench", measured).await?;
         Ok(Outcome::PRINTED)
     }
-}
-
-impl BoundPreview for Bench {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let is_running = context.cluster_args.name_running();
-        raftdeck_bench::plan(&self.args, is_running).map_err(Failure::Usage)?;
-        if !is_running {
-            return Ok(Bound::as_given(Preview::new(
-                "Run a benchmark?",
-                "a throwaway cluster is started",
-                "that cluster is removed",
-            )));
-        }
-        let cluster = commands::Cluster::gather(&context.target()?).await?;
-        Ok(Bound::as_given(Preview {
-            note: "Its finished jobs count against retention, so older ones may be deleted.".into(),
-            ..Preview::new(
-                "Put the load of a benchmark on this cluster?",
-                cluster.describe(&cluster.network),
-                "other clients are slower until it ends",
-            )
-        }))
-    }
-}
-
-async fn run(cluster_args: &ClusterArgs, args: &Args, out: &Out) -> Result<(), Failure> {
-    // The environment does not count: a running cluster gets load only if this very call names it.
-    let is_running = cluster_args.name_running();
-    let plan = raftdeck_bench::plan(args, is_running).map_err(Failure::Usage)?;
-    let running = if is_running { Some(Target::find(cluster_args)?) } else { None };
-    Signals::listen()
-        .context("bench")?
-        .or("bench", measure_all(&plan, running.as_ref(), cluster_args.dir.as_deref(), out))
-        .await
 }
 
 async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: &Out) -> Result<(), Failure> {
@@ -167,12 +171,12 @@ impl Cluster for Site {
         self.target.addresses().collect()
     }
 
-    fn credentials(&self) -> Credentials {
+    fn credentials(&self) -> ClusterCredentials {
         self.target.credentials.clone()
     }
 
     fn voters(&self) -> usize {
-        self.view.voters().current.len()
+        self.view.health().first().network.voters.current.len()
     }
 
     fn pids(&self) -> BTreeMap<String, u32> {

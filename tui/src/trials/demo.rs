@@ -44,8 +44,8 @@ const SECONDS_DEFAULT: u64 = 20;
 /// A new leader is elected within this time, also at classroom speed.
 const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
-const HINT: &str = "Try this: K kills the leader, E replays the election, 4 jobs, ? all keys";
-const HINT_SLOW: &str = "Try this: s submits a job, K kills the leader, x cuts it off, ? all keys";
+const HINT: &str = "Try this: K kills the leader, x cuts it off, v shows the picture, ? helps";
+const HINT_SLOW: &str = "Try this: s submits a job, K kills the leader, x cuts it off, ? helps";
 
 /// Jobs per second.
 const RATE: u32 = 5;
@@ -104,7 +104,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
         Some((shop, signals.or("demo", super::showcase::start(&target)).await?))
     };
     let hint = if args.slow { HINT_SLOW } else { HINT };
-    let console_args = &ConsoleArgs { hint: Some(hint), ..console_args.clone() };
+    let console_args = &ConsoleArgs { hint: Some(hint), is_throwaway: true, ..console_args.clone() };
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     Ok(tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?)

@@ -1,12 +1,12 @@
 //! `scenario`: runs a scenario on the running cluster, and judges it.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use clap::Args;
 use raftdeck_control::{
-    cluster::{ClusterArgs, Target, View},
+    cluster::{Target, View},
     commands::{
-        ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
+        ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,
     },
     failure::Failure,
     scenario::{
@@ -23,54 +23,75 @@ use serde_json::json;
 
 use crate::{Out, with_console::WithConsole};
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Run {
     /// Scenario file, or the name of a built-in scenario; without one, lists those
     #[arg(value_name = "FILE|NAME")]
     scenario: Option<String>,
 }
 
-impl Execute for WithConsole<Run> {
+/// A scenario, and the cluster on which it is to run.
+pub struct Loaded {
+    name: String,
+    scenario: Scenario,
+    is_built_in: bool,
+    view: View,
+    quorum: String,
+}
+
+impl Change for WithConsole<Run> {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InChild;
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    fn only_reads(&self) -> bool {
-        self.args.scenario.is_none()
+    type Facts = Option<Arc<Loaded>>;
+    /// Without a scenario, the built-in ones are listed.
+    type Plan = Option<Arc<Loaded>>;
+
+    fn risk(&self) -> Risk {
+        if self.args.scenario.is_some() { Risk::Ordinary } else { Risk::ReadOnly }
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, &self.args, &self.console_args.verbs, &context.out).await?;
-        Ok(Outcome::PRINTED)
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let Some(name) = &self.args.scenario else { return Ok(None) };
+        let text = library::read(name)?;
+        let scenario = super::scenario_file::parse(name, &text, &self.console_args.verbs, &context.out)?;
+        check(&scenario).map_err(|error| format!("{name}: {error}"))?;
+        let target = context.named_target()?;
+        let view = View::gather(&target).await.reached()?;
+        let is_built_in = library::scenarios().any(|(_, built_in)| built_in == text);
+        let quorum = Cluster::of(&target, &view).quorum();
+        Ok(Some(Arc::new(Loaded { name: name.clone(), scenario, is_built_in, view, quorum })))
     }
-}
 
-impl BoundPreview for WithConsole<Run> {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let name = self.args.scenario.as_ref().ok_or("without a scenario, this command only lists them")?;
-        let scenario = Scenario::parse(&library::read(name)?).map_err(|error| format!("{name}: {error}"))?;
-        let cluster = Cluster::gather(&context.target()?).await?;
-        let statements = count(scenario.lines.iter().filter(|line| line.command.is_some()).count(), "statement");
-        let note = if destroys_data(&scenario) {
-            "It destroys the data of nodes."
-        } else {
-            "It may kill nodes and cut them off."
+    fn plan(&self, _: &Cluster, loaded: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(Loaded { name, scenario, is_built_in, view, quorum }) = loaded.as_deref() else {
+            return Ok((None, Preview::new("List the scenarios?", "", "nothing changes")));
         };
-        Ok(Bound::as_given(Preview {
+        fits(scenario, view).map_err(|why| format!("{name}: {why}"))?;
+        let destroys_data = destroys_data(scenario);
+        if destroys_data && *is_built_in && !waits_for_leader(scenario) {
+            let why = "it is written for the simulator, and would destroy the data of real nodes";
+            return Err(format!("{name}: {why}; run `raftdeck sim {name}`").into());
+        }
+        let statements = count(scenario.lines.iter().filter(|line| line.command.is_some()).count(), "statement");
+        let note = if destroys_data { "It destroys the data of nodes." } else { "It may kill nodes and cut them off." };
+        let preview = Preview {
             note: note.into(),
-            undo: "up, and heal".into(),
             loses_quorum: true,
-            ..Preview::new(
-                format!("Run scenario {name}?"),
-                cluster.describe(&cluster.network),
-                format!("as its {statements} leave the cluster"),
-            )
-        }))
+            ..Preview::new(format!("Run scenario {name}?"), quorum, format!("as its {statements} leave the cluster"))
+        };
+        Ok((loaded.clone(), preview))
+    }
+
+    async fn apply(&self, loaded: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        match loaded {
+            Some(loaded) => run(&context.named_target()?, &loaded, &self.console_args.verbs, &context.out).await?,
+            None => list(&context.out)?,
+        }
+        Ok(Outcome::PRINTED)
     }
 }
 
@@ -107,18 +128,9 @@ fn list(out: &Out) -> Result<(), Failure> {
     })
 }
 
-async fn run(cluster_args: &ClusterArgs, args: &Run, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
-    let Some(name) = &args.scenario else { return list(out) };
-    let text = library::read(name)?;
-    let scenario = super::scenario_file::parse(name, &text, verbs, out)?;
-    check(&scenario).map_err(|error| format!("{name}: {error}"))?;
-    let target = &Target::find_named(cluster_args)?;
-    fits(&scenario, &View::gather(target).await.reached()?).map_err(|why| format!("{name}: {why}"))?;
-    if !waits_for_leader(&scenario) {
-        if destroys_data(&scenario) && library::scenarios().any(|(_, built_in)| built_in == text) {
-            let why = "it is written for the simulator, and would destroy the data of real nodes";
-            return Err(format!("{name}: {why}; run `raftdeck sim {name}`").into());
-        }
+async fn run(target: &Target, loaded: &Loaded, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
+    let Loaded { name, scenario, .. } = loaded;
+    if !waits_for_leader(scenario) {
         out.note("this scenario does not begin with `lead` or `until`: it may rely on a new, simulated cluster")?;
     }
     let start = Instant::now();
@@ -152,16 +164,12 @@ fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
     for line in &scenario.lines {
         let Some(Statement::Cluster { nodes, slow, groups, .. }) = line.command else { continue };
         let wanted = groups.map_or(1, |groups| groups.count);
-        let groups = view.groups();
-        if wanted != groups.len().max(1) {
-            return Err(format!(
-                "line {}: expected {}, found {}",
-                line.number,
-                count(wanted, "group"),
-                groups.len().max(1)
-            ));
+        let health = view.health();
+        let groups = health.groups();
+        if wanted != groups.len() {
+            return Err(format!("line {}: expected {}, found {}", line.number, count(wanted, "group"), groups.len()));
         }
-        let voters = groups.iter().fold(view.voters().all(), |all, group| &all | &group.replicas);
+        let voters = groups.iter().fold(health.first().network.voters.all(), |all, group| &all | &group.replicas);
         if !voters.iter().copied().eq((1..=nodes).map(NodeId)) {
             let found = count(voters.len(), "voter");
             return Err(format!("line {}: expected a cluster of n1 to n{nodes}, found {found}", line.number));

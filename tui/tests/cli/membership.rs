@@ -95,8 +95,26 @@ async fn without_a_leader_the_last_known_members_are_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_is_sent_once_and_its_outcome_is_reported() {
     let fake = fake_leader(four_members);
+    let others = [2, 4].map(|node| {
+        fake_leader(|script| {
+            script.status.node = node;
+            script.status.voters = vec![1, 2];
+            script.status.set_role(Role::Follower);
+        })
+    });
+    for (node, other) in [2, 4].into_iter().zip(&others) {
+        let status = &mut fake.script.lock().unwrap().status;
+        status.voters = vec![1, 2];
+        status.last = 1;
+        status.known.push(MemberAddress {
+            node,
+            name: format!("n{node}"),
+            api: other.api.to_string(),
+            ..Default::default()
+        });
+    }
     assert_eq!(call_at(&fake, &["transfer", "n1"]).await, error(1, "n1 is already the leader"));
-    assert_eq!(call_at(&fake, &["transfer", "n4"]).await, error(1, "n4 is a learner: only a voter can lead"));
+    assert_eq!(call_at(&fake, &["transfer", "n4"]).await, error(1, "n4 is not a voter: only a voter can lead"));
     assert!(fake.script.lock().unwrap().requests.is_empty());
     assert_eq!(call_at(&fake, &["transfer", "2", "--json"]).await, error(1, "as scripted"));
     fake.script.lock().unwrap().unknown = true;
@@ -106,11 +124,13 @@ async fn a_transfer_is_sent_once_and_its_outcome_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_loses_the_majority_requires_force() {
+async fn a_removal_that_loses_the_majority_requires_force_also_with_an_older_leader() {
     let fake = fake_leader(four_members);
     // Only n1 can be reached, and n2 is damaged: without n3, one of two voters is up.
-    let line = "removing n3 would leave 1 of 2 voters, 2 are needed; --force removes it anyway";
+    let line = "removing n3 would leave 1 of 2 voters, and a quorum is 2 (unreachable or behind: n2); --force removes it anyway";
     assert_eq!(call_at(&fake, &["remove", "n3"]).await, error(1, line));
+    assert_eq!(call_at(&fake, &["remove", "n3", "--dry-run"]).await, error(1, line));
+    assert_eq!(call_at(&fake, &["remove", "n3", "--force", "--dry-run"]).await.0, 0);
     assert!(fake.script.lock().unwrap().requests.is_empty());
     let (code, stdout, _) = call_at(&fake, &["remove", "n3", "--force", "--json"]).await;
     assert!(code == 0 && stdout.starts_with(r#"{"node":"n3","id":3,"led":false,"took_ms":"#), "{stdout}");

@@ -373,15 +373,20 @@ async fn a_job_is_shown_as_an_escaped_excerpt_and_its_payload_is_written_unchang
 async fn a_kill_succeeds_when_the_node_has_stopped() {
     let fake = fake_leader(|script| script.exits_when_killed = true);
     let json = r#"{"node":"n1","killed":true,"pid":4242}"#;
-    assert_eq!(call_at(&fake, &["kill", "n1", "--json"]).await, ok(json));
+    let (code, stdout, stderr) = call_at(&fake, &["kill", "n1", "--json"]).await;
+    assert_eq!((code, stdout.trim_end()), (0, json));
+    assert!(stderr.starts_with("warning: stopping n1 leaves the cluster without a quorum\n"), "{stderr}");
     let lines = format!("no node \"n1\": the cluster has {}", fake.api);
     assert_eq!(call_at(&fake, &["kill", "n1"]).await, error(1, &lines));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_fault_prints_the_error_of_the_node() {
+async fn a_kill_is_refused_for_a_node_without_faults() {
     let fake = fake_leader(|script| script.status.faults_enabled = false);
-    assert_eq!(call_at(&fake, &["kill", "n1"]).await, error(1, "n1: faults are not enabled on n1"));
+    let refused =
+        error(1, "n1: fault injection is off; set enable_faults = true in cluster.toml and restart the nodes");
+    assert_eq!(call_at(&fake, &["kill", "n1"]).await, refused);
+    assert_eq!(call_at(&fake, &["kill", "n1", "--dry-run"]).await, refused);
     assert_eq!(call_at(&fake, &["kill", "n7"]).await, error(1, "no node \"n7\": the cluster has n1"));
 }
 

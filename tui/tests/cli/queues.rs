@@ -10,7 +10,10 @@ fn retried(state: JobState, changed: bool, refused: &str) -> RetryReply {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states() {
-    let fake = fake_leader(|script| script.retried = retried(JobState::Available, true, ""));
+    let fake = fake_leader(|script| {
+        script.states = vec![JobState::Retryable];
+        script.retried = retried(JobState::Available, true, "");
+    });
     let set_reply = |reply| fake.script.lock().unwrap().retried = reply;
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 is available now"));
     let json =
@@ -54,7 +57,11 @@ async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_of_several_jobs_reports_all_refusals_in_one_line() {
-    let fake = fake_leader(|script| script.retried = retried(JobState::Completed, false, "job 7 is completed"));
+    let fake = fake_leader(|script| {
+        // The jobs complete between the plan and the retry.
+        script.states = vec![JobState::Retryable];
+        script.retried = retried(JobState::Completed, false, "job 7 is completed");
+    });
     let line = "job 7 is completed: there is nothing to retry; job 7 is completed: there is nothing to retry";
     assert_eq!(call_at(&fake, &["retry", "7", "8"]).await, error(1, line));
     assert_eq!(fake.script.lock().unwrap().requests, ["retry 7", "retry 8"]);
@@ -104,4 +111,18 @@ a      send                -  12000.0       1  0ms       0ms       1.5s     0ms"
         r#""completed":0,"cancelled":0,"discarded":0,"paused":true,"handlers":[]}]}"#,
     );
     assert_eq!(call_at(&fake, &["queues", "--json"]).await, ok(json));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_and_its_dry_run_refuse_a_field_that_an_older_leader_lacks() {
+    let fake = fake_leader(|script| script.status.version = "0.4.0".into());
+    for (command, need) in
+        [("limit mail --max-wait 1h", "`max_wait` needs 0.5.0"), ("schedule run daily", "`run` needs 0.6.0")]
+    {
+        let refusal = error(1, &format!("n1 runs an older release, 0.4.0, and {need}; upgrade the nodes first"));
+        let mut words = Vec::from_iter(command.split(' '));
+        assert_eq!(call_at(&fake, &words).await, refusal);
+        words.push("--dry-run");
+        assert_eq!(call_at(&fake, &words).await, refusal);
+    }
 }

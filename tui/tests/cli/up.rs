@@ -348,3 +348,18 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
     assert!(calls.lines().all(|line| line == "kitty @ ls"), "the terminal is only queried: {calls}");
 }
+
+#[test]
+fn a_new_cluster_says_when_too_few_replicas_are_fixed() {
+    for (command, warns) in [
+        ("init 127.0.0.1 --groups 3", true),
+        ("init 127.0.0.1", false),
+        ("up --nodes 2 --groups 3 --dry-run", true),
+        ("up --nodes 3 --groups 3 --dry-run", false),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let node = binary(dir.path(), "exit 1");
+        let (code, _, stderr) = call(dir.path(), &node, &Vec::from_iter(command.split(' ')));
+        assert_eq!((code, stderr.contains("for good")), (0, warns), "{command}: {stderr}");
+    }
+}

@@ -147,12 +147,12 @@ class Stage(Cluster):
     def names(self, subject, cause, seconds=DEADLINE):
         """Opens the console, whose first problem must be this one."""
         self.open_console()
-        self.shows(rf"Problems.*\n│ [✗!] {subject} .*{cause}", seconds)
+        self.shows(rf"\A.*\n [✗!] {subject} .*{cause}", seconds)
         if folder := os.environ.get("DRILL_SCREENS"):
             Path(folder, f"{self.name}.ansi").write_text(self.tmux("capture-pane", "-e", "-p", "-N"))
 
     def recovers(self):
-        self.shows(r"\A.*no problems")
+        self.shows(r"\A(.*\n ✓ |.*)no problems")
 
     def repeat(self, action, pause):
         """Repeats an action in the background, until the returned event is set."""
@@ -194,7 +194,7 @@ class Stage(Cluster):
 
         def incidents():
             listed = self.json("problems", "--since", "1h")["problems"]
-            own = [one for one in listed if one["object"] == subject and re.fullmatch(causes, one["cause"])]
+            own = [one for one in listed if re.fullmatch(subject, one["object"]) and re.fullmatch(causes, one["cause"])]
             return all(one["until_ms"] for one in own) and own
 
         [incident] = until(incidents)

@@ -14,7 +14,7 @@ BURST_INTERVAL = 30
 def problems(stage):
     screen = stage.screen()
     assert "Nodes" in screen
-    return re.findall(r"^│ [✗!] (.*)", screen, re.MULTILINE)
+    return re.findall(r"^ [✗!] (.*)", screen, re.MULTILINE)
 
 
 def stay_calm(stage, seconds):

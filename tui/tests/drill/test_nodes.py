@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from local_cluster import until
-from stage import NODES, port
+from stage import NODES, TREND_DEADLINE, port
 
 
 def test_killed_leader(stage):
@@ -219,9 +219,11 @@ def test_crash_loop(stage):
 
 def test_expiring_token(stage):
     stage.start('[tls]\ncertificates = "certs"\n')
-    stage.run("user", "set", "shop", "--role", "worker")
-    began = time.time()
-    stage.run("token", "create", "shop", "--for", "3d")
+    stage.run("user", "set", "shop", "--role", "submitter")
+    token = stage.folder / "token"
+    token.write_text(stage.run("token", "create", "shop", "--for", "40s"))
+    stage.repeat(lambda: stage.call("--token-file", str(token), "submit", "echo"), 2)
     stage.names("shop", "token expires")
-    stage.follow_remedy()
-    stage.remembers("user shop", "token_expires", began)
+    stage.shows("shop.*requests are refused", TREND_DEADLINE)
+    token.write_text(stage.run("token", "create", "shop"))
+    stage.recovers()

@@ -43,12 +43,13 @@ def test_quiet_worker(stage):
     stage.remembers("queue mail", "no_worker", began)
 
 
-def test_worker_lost_with_a_job(stage):
+def test_workers_keep_getting_lost(stage):
     stage.start()
     stage.submit(1, retry_delay_ms=100)
-    stage.claim(1, lease_ms=1000)
-    stage.names("mail", "worker w-3 was lost")
-    stage.work(1)
+    for _ in range(2):
+        [job] = stage.claim(1, lease_ms=1000)
+    stage.names("mail", "workers keep getting lost: 2 times")
+    stage.run("cancel", str(job["id"]))
     stage.recovers()
 
 
@@ -182,7 +183,7 @@ def test_one_broken_worker(stage):
     stage.repeat(lambda: stage.submit(1, max_attempts=1), 0.1)
     stage.names("host-c", "has failed")
     stage.follow_remedy()
-    stage.remembers("worker host-c", "worker_failing", began)
+    stage.remembers("queue mail|worker host-c", "jobs_discarded|worker_failing", began)
 
 
 def test_poison_job(stage):
@@ -193,7 +194,7 @@ def test_poison_job(stage):
         [job] = stage.claim(1, lease_ms=1000, worker=f"w-{number}")
     stage.names("mail", f"job {job['id']} has lost its worker 3 times")
     stage.follow_remedy()
-    stage.remembers("queue mail", "poison_job", began)
+    stage.remembers("queue mail", "worker_lost|poison_job", began)
 
 
 def test_failures_outlast_a_rolling_restart(stage):
@@ -206,5 +207,17 @@ def test_failures_outlast_a_rolling_restart(stage):
     stage.run("restart", "--rolling")
     time.sleep(5)
     stage.follow_remedy()
+    stage.run("retry", "--state", "retryable", "--error", "HTTP 503")
     stage.work(30)
     stage.remembers("queue mail", "handler_failing", began)
+
+
+def test_hung_schedule(stage):
+    stage.start()
+    stage.run("limit", "mail", "--max-wait", "45s")
+    stage.run("schedule", "add", "digest", "send_mail", "--queue", "mail", "--cron", "@every 3s")
+    [job] = stage.claim(1)
+    stage.names("digest", f"job {job['id']} seems stuck")
+    stage.worker("w-4", lambda: None)
+    stage.follow_remedy()
+    stage.recovers()

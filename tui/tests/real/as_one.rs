@@ -361,8 +361,10 @@ async fn parents_schedules_and_locks_of_other_groups_count() {
     let remove = wire::ChangeScheduleRequest {
         name: "a".into(),
         change: Some(wire::change_schedule_request::Change::Remove(true)),
-        session: None,
+        ..Default::default()
     };
+    let with_run = wire::ChangeScheduleRequest { run: true, ..remove.clone() };
+    assert_eq!(cluster.jobs("n1").change_schedule(with_run).await.unwrap_err().code(), Code::InvalidArgument);
     assert!(cluster.jobs("n1").change_schedule(remove).await.unwrap().into_inner().changed);
     for group in [None, Some(2)] {
         let unknown = cluster

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raftdeck_control::cluster::groups::{self, State};
+use raftdeck_control::cluster::{Health, groups::State};
 use raftdeck_raft::{Index, LogStart};
 use raftdeck_replica::{
     group::Command,
@@ -52,7 +52,7 @@ fn lose_disk(cluster: &Cluster, node: &str) {
 async fn states(cluster: &Cluster, is_done: impl Fn(&[State]) -> bool) -> Vec<State> {
     cluster
         .wait_on_statuses("the states of the groups", TIMEOUT, |statuses| {
-            let states = Vec::from_iter(groups::of(&statuses).iter().map(|group| group.state));
+            let states = Vec::from_iter(Health::of_statuses(&statuses).groups().iter().map(|group| group.state));
             wanted(states, |states| !states.is_empty() && is_done(states))
         })
         .await

@@ -10,6 +10,11 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::terminal::{TIMEOUT, Terminal, console};
 
+/// Counts the nodes of the overview that answer, and whose logs agree.
+fn in_sync(screen: &str) -> usize {
+    screen.matches(" in sync ").count()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dumb_terminal_gets_one_line_instead_of_the_console() {
     let cluster = Cluster::start(1, "");
@@ -43,7 +48,7 @@ async fn the_terminal_is_restored_however_the_console_ends() {
                 }
                 // A new width shows that the last change was handled: crossterm reads a key that comes with one only after the next key.
                 terminal.resize((104, 30));
-                let is_border = |line: &str| line.chars().count() == 104 && line.ends_with('┐');
+                let is_border = |line: &str| line.chars().count() == 104 && line.ends_with('╮');
                 terminal.until("the console in its last size", |screen| {
                     screen.contains("quit") && screen.lines().any(is_border)
                 });
@@ -83,11 +88,11 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     let file = cluster.path("election.jsonl");
     let mut recorder = cluster.command(&["record", file.to_str().unwrap()]).spawn().unwrap();
     terminal.run(&console(&cluster, ""));
-    terminal.until("three live nodes", |screen| screen.contains("LIVE") && screen.matches(" live ").count() == 3);
+    terminal.until("three live nodes", |screen| screen.contains("LIVE") && in_sync(screen) == 3);
 
     let leader = cluster.wait_for_leader().await;
     kill_9([leader.pid]);
-    terminal.until("the loss", |screen| screen.contains(&format!("console: lost {}", leader.name)));
+    terminal.until("the loss", |screen| screen.contains(&format!("lost {}", leader.name)));
     let next = cluster.wait_for_leader().await;
     terminal.until("the next leader", |screen| screen.contains(&format!("leader {} T{}", next.name, next.term)));
     terminal.keys(&["3"]);
@@ -108,7 +113,7 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     let output = cluster.call(&["add", "n4"]);
     assert_eq!(output.code, 0, "{output:?}");
     terminal.keys(&["1"]);
-    terminal.until("the new node", |screen| screen.matches(" live ").count() == 4 && screen.contains("n4"));
+    terminal.until("the new node", |screen| in_sync(screen) == 4 && screen.contains("n4"));
     terminal.keys(&["{"]);
     terminal.until("playback", |screen| screen.contains("PAST"));
     terminal.keys(&["L"]);
@@ -128,7 +133,7 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     terminal.until("the replay", |screen| screen.contains("REPLAY"));
     terminal.keys(&["L"]);
     terminal.until("the end of the recording", |screen| {
-        screen.lines().any(|row| row.contains(" n4 ") && row.contains(" live "))
+        screen.lines().any(|row| row.contains(" n4 ") && row.contains(" in sync "))
     });
     terminal.keys(&["3"]);
     let cast = votes(&election);
@@ -175,7 +180,7 @@ async fn the_console_responds_while_nodes_fail_and_move() {
     let mut cluster = Cluster::start(3, "");
     let Some(terminal) = Terminal::open("nodes", (120, 40)) else { return };
     terminal.run(&console(&cluster, ""));
-    let live = |count: usize| move |screen: &str| screen.matches(" live ").count() == count;
+    let live = |count: usize| move |screen: &str| in_sync(screen) == count;
     terminal.until("three live nodes", live(3));
 
     let leader = cluster.wait_for_leader().await;
@@ -189,10 +194,10 @@ async fn the_console_responds_while_nodes_fail_and_move() {
 
     let output = cluster.call(&["cut", &follower.name, "--for", "60s"]);
     assert_eq!(output.code, 0, "{output:?}");
-    terminal.until_console("the cut", |screen| screen.contains("2 links cut"));
+    terminal.until_console("the cut", |screen| screen.contains("injected: cut"));
     terminal.assert_responds();
     assert_eq!(cluster.call(&["heal"]).code, 0);
-    terminal.until_console("the healed links", |screen| !screen.contains("links cut"));
+    terminal.until_console("the healed links", |screen| !screen.contains("injected: cut"));
 
     kill_9([follower.pid]);
     terminal.until_console("the killed node", live(2));
@@ -235,6 +240,6 @@ async fn the_console_follows_the_selected_group() {
     terminal.keys(&["5"]);
     terminal
         .until("the queue of g2", |screen| screen.lines().any(|row| row.contains(" mail ") && row.contains(" g2 ")));
-    let frozen = cluster.run("freeze n1 --for 1ms");
+    let frozen = cluster.call(&["freeze", "n1", "--for", "1ms"]).err;
     assert!(frozen.contains("NO QUORUM in g") && frozen.contains("quorum in 1 of 2 groups"), "{frozen}");
 }

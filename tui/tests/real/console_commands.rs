@@ -1,9 +1,13 @@
 //! Commands in the console of a real cluster: a yes does only what the question has shown, and the terminal stays the console's.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use raftdeck_control::{cluster::Target, submission};
-use raftdeck_shared::{client::Keys, wire::NewJob};
+use raftdeck_shared::{
+    client::Keys,
+    wire::NewJob,
+    worker::{Options, Worker},
+};
 use raftdeck_test_support::{
     cluster::Cluster,
     wait::{block_for, wanted},
@@ -192,4 +196,28 @@ async fn later_submits_append_only_their_job() {
         // The node appends entries of its own between some of them.
         assert!(indexes.windows(2).any(|pair| pair[1] == pair[0] + 1), "{groups} groups: {indexes:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jump_and_a_mark_select_exactly_the_listed_jobs() {
+    let cluster = Cluster::start(1, "");
+    let Some(terminal) = open(&cluster, "marked") else { return };
+    for (name, handler) in [("w-1", "first"), ("w-10", "second")] {
+        let worker = Worker::new(name, cluster.client(None), Options::default()).handle(handler, |_| pending());
+        raftdeck_shared::task::spawn(worker.run(pending::<()>()));
+        cluster.until("workers", handler).await;
+        cluster.run(&format!("submit {handler}"));
+        cluster.until("jobs --state running", handler).await;
+    }
+    terminal.run(":workers");
+    shows(&terminal, "second");
+    terminal.keys(&["m", "a", "X"]);
+    shows(&terminal, "Terminate 1 job with state:running heldby:w-1?");
+    confirm(&terminal, "terminated 1 job");
+    assert!(cluster.run("job 2").starts_with("job 2 running"));
+
+    terminal.run(":filter handler:first,second");
+    terminal.keys(&["a", "r"]);
+    shows(&terminal, "now    1 cancelled first");
+    confirm(&terminal, "retried 1 job");
 }

@@ -104,7 +104,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     cluster.run("pause parked");
     terminal.run(&console(&cluster, ""));
     terminal.until("the console", |screen| screen.contains("LIVE") && screen.contains("(admin)"));
-    terminal.until("the load", |screen| screen.contains(" finished") && !screen.contains(" 0 finished"));
+    terminal.until("the load", |screen| screen.contains(" completed") && !screen.contains(" 0 completed"));
 
     let park = || cluster.run("submit echo --queue parked x");
     assert_follows(&terminal, "jobs", "queue:parked", |_| {

@@ -9,7 +9,7 @@ use raftdeck_shared::{
 };
 use raftdeck_test_support::{
     cluster::Cluster,
-    wait::{block_for, wait_for, wanted},
+    wait::{wait_for, wanted},
 };
 use serde_json::Value;
 
@@ -189,11 +189,21 @@ async fn a_file_that_differs_does_not_take_effect_through_a_change_of_members() 
         wanted(files.any(|file| file.settings.contains("keep_finished = 5\n")), |differs| *differs)
     };
     wait_for("the leader to know the new file", TIMEOUT, reported).await;
-    for change in [&["remove", "n2"][..], &["remove", "n2", "--force"], &["add", "n3"]] {
-        let refused = cluster.call(change);
-        assert!(refused.code == 1 && refused.err.contains("keep_finished from 777 to 5"), "{refused:?}");
+    for change in ["remove n2", "restart n1", "add n3"] {
+        cluster.run(change);
+        cluster.run("submit echo b --wait");
+        let settings = cluster.run("config show");
+        assert!(settings.contains("keep_finished = 777"), "after {change}: {settings}");
     }
-    cluster.run("remove n1");
+}
+
+#[tokio::test]
+async fn the_leader_refuses_a_removal_that_could_not_commit() {
+    let cluster = Cluster::start(3, "");
+    cluster.run("kill n3 --hard");
+    let refusal = cluster.client(None).remove_member(2, TIMEOUT).await.unwrap_err();
+    assert!(refusal.to_string().contains("would leave 1 of 2 voters"), "{refusal}");
+    cluster.run("submit echo a --wait");
 }
 
 #[tokio::test]
@@ -214,12 +224,37 @@ fn the_file_of_another_cluster_with_the_same_addresses_changes_nothing() {
     other.cluster_id = "last-week".into();
     let path = cluster.path("other.toml").display().to_string();
     fs::write(&path, other.to_toml()).unwrap();
-    for change in ["submit echo a", "keys put a b", "pause mail", "pause mail --dry-run"] {
-        let words = Vec::from_iter(["--cluster", &path].into_iter().chain(change.split(' ')));
-        // A node that is too slow for the probe is not recognized.
-        let refused =
-            || wanted(Cluster::call_elsewhere(&words), |output| output.code == 1 && output.err.contains("is taken by"));
-        block_for(change, TIMEOUT, refused);
+    for command in ["submit echo a", "keys put a b", "pause mail", "pause mail --dry-run", "jobs", "members", "kill n1"]
+    {
+        let words = Vec::from_iter(["--cluster", &path].into_iter().chain(command.split(' ')));
+        let output = Cluster::call_elsewhere(&words);
+        assert!(output.code == 1 && output.err.contains("not to cluster last-week"), "{command}: {}", output.err);
+    }
+}
+
+#[tokio::test]
+async fn a_client_passes_over_a_node_of_another_cluster() {
+    let start = |id: &str| {
+        let mut cluster = Cluster::of_file(|ports| {
+            format!("cluster_id = '{id}'\n[[nodes]]\nid = 1\napi = '{}'\npeer = '{}'\n", ports.api(1), ports.peer(1))
+        });
+        cluster.spawn(0);
+        cluster
+    };
+    let clusters = [start("foreign"), start("own")];
+    for cluster in &clusters {
+        cluster.client(None).members(TIMEOUT).await.unwrap();
+    }
+    let addresses = clusters.each_ref().map(|cluster| cluster.file.nodes[0].api.to_string());
+    let credentials = Credentials::None.for_cluster("own");
+    credentials.keys(addresses.clone()).unwrap().put("colour", "blue").await.unwrap();
+    credentials.client(addresses.clone()).unwrap().pause_queue("mail", TIMEOUT).await.unwrap();
+    // Clients that name no cluster are served by both.
+    for (address, is_own) in addresses.into_iter().zip([false, true]) {
+        let colour = Keys::new(&Credentials::None, [address.clone()]).unwrap().get("colour").await.unwrap();
+        assert_eq!(colour.is_some(), is_own);
+        let resumed = Client::new([address]).unwrap().resume_queue("mail", TIMEOUT).await.unwrap();
+        assert_eq!(resumed.changed, is_own);
     }
 }
 

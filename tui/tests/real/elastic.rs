@@ -186,7 +186,9 @@ async fn step(cluster: &Cluster, line: &str, nodes: &[u64], before: &[Group]) ->
     while start.elapsed() < took + CALM {
         assert!(took < STEP_TIMEOUT, "{line}: no balance:\n{}", cluster.run("groups"));
         sleep(Duration::from_millis(200)).await;
-        for (old, new) in groups.iter_mut().zip(View::gather_with_timeout(&target, TIMEOUT).await.groups()) {
+        for (old, new) in
+            groups.iter_mut().zip(View::gather_with_timeout(&target, TIMEOUT).await.health().groups().iter().cloned())
+        {
             moves += new.replicas.difference(&old.replicas).count();
             *old = new;
         }

@@ -2,7 +2,10 @@
 
 use std::{fs, time::Duration};
 
-use raftdeck_control::cluster::groups::{self, Group, State};
+use raftdeck_control::cluster::{
+    Health,
+    groups::{Group, State},
+};
 use raftdeck_shared::ids::NodeId;
 use raftdeck_test_support::{
     cluster::{Cluster, kill_9},
@@ -18,7 +21,7 @@ pub(crate) async fn settled(cluster: &Cluster, is_done: impl Fn(&[Group]) -> boo
     let is_settled = |group: &Group| group.state == State::Ok && group.leader == group.wanted_leader;
     cluster
         .wait_on_statuses("the groups to settle", TIMEOUT, |statuses| {
-            wanted(groups::of(&statuses), |groups| {
+            wanted(Health::of_statuses(&statuses).groups().to_vec(), |groups| {
                 !groups.is_empty() && groups.iter().all(is_settled) && is_done(groups)
             })
         })

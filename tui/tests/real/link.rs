@@ -86,7 +86,7 @@ impl Watch<'_> {
     async fn check(&mut self) -> TransferPhase {
         let mut leader = None;
         for node in &self.cluster.file.nodes {
-            let status = one_node::status(&Credentials::None, &node.api.to_string(), TIMEOUT).await.unwrap();
+            let status = one_node::status(&Credentials::None.into(), &node.api.to_string(), TIMEOUT).await.unwrap();
             let leadership = (self.leader.term, self.leader.node);
             assert_eq!((status.term, status.leader), leadership, "{} has another term or leader", status.name);
             if status.node == self.leader.node {
@@ -118,7 +118,7 @@ impl Watch<'_> {
     /// Checks that the learner has no other term or leader and starts no election. Returns its applied index.
     async fn check_learner(&self, leader: &wire::NodeStatus) -> Option<u64> {
         let address = leader.known.iter().find(|known| known.node == self.learner)?;
-        let status = one_node::status(&Credentials::None, &address.api, TIMEOUT).await.ok()?; // It may not be ready yet.
+        let status = one_node::status(&Credentials::None.into(), &address.api, TIMEOUT).await.ok()?; // It may not be ready yet.
         assert!([0, leader.term].contains(&status.term), "the learner is in term {}", status.term);
         assert!([0, leader.node].contains(&status.leader), "the learner follows {}", status.leader);
         assert_eq!(status.role(), Role::Follower, "the learner campaigns");
@@ -151,7 +151,7 @@ impl Watch<'_> {
         let link = wire::LinkFault { peer: self.learner, delay_ms: 250, ..Default::default() };
         let spec = Some(wire::FaultSpec { fault: Some(Fault::Link(link)) });
         let request = wire::InjectFaultRequest { spec, ..Default::default() };
-        let mut leader = one_node::admin(&Credentials::None, &self.api()).unwrap();
+        let mut leader = one_node::admin(&Credentials::None.into(), &self.api()).unwrap();
         wait_for("the leader to know the learner", TIMEOUT, async || Ok(leader.inject_fault(request.clone()).await?))
             .await;
     }
@@ -167,14 +167,15 @@ impl Watch<'_> {
         let api = self.api();
         let spec = Some(wire::FaultSpec { fault: Some(Fault::Cut(wire::CutFault { peer: self.learner })) });
         let cut = wire::InjectFaultRequest { spec, ..Default::default() };
-        let cut = one_node::admin(&Credentials::None, &api).unwrap().inject_fault(cut).await.unwrap().into_inner();
+        let cut =
+            one_node::admin(&Credentials::None.into(), &api).unwrap().inject_fault(cut).await.unwrap().into_inner();
         let since = Instant::now();
         let progress = wait_for("two election timeouts", TIMEOUT, async || {
             wanted(self.check().await, |_| since.elapsed() >= 2 * ELECTION_MIN)
         })
         .await;
         let (on_disk, requested) = (self.results.on_disk, self.results.stored);
-        one_node::admin(&Credentials::None, &api)
+        one_node::admin(&Credentials::None.into(), &api)
             .unwrap()
             .heal_faults(wire::HealFaultsRequest { ids: vec![cut.id], ..Default::default() })
             .await

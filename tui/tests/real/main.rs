@@ -2,6 +2,7 @@
 //!
 //! They run only when they are named: `cargo test --workspace --test real`.
 
+mod access_list;
 mod as_one;
 mod audit;
 mod backlog;
@@ -46,6 +47,7 @@ mod names;
 mod operator;
 mod outages;
 mod pipelines;
+mod plans;
 mod previews;
 mod queries;
 mod released_data;
@@ -55,6 +57,7 @@ mod routing;
 mod schedules;
 mod secrets;
 mod security;
+mod selections;
 mod shares;
 mod stage;
 mod stopping;

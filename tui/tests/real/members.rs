@@ -229,12 +229,13 @@ fn invalid_input_gives_one_line_and_changes_no_member() {
     let down = ["n1", "n2", "n3"].into_iter().find(|n| *n != leader).unwrap();
     let other = ["n1", "n2", "n3"].into_iter().find(|n| *n != leader && *n != down).unwrap();
     assert_eq!(cluster.call(&["kill", down, "--hard"]).code, 0);
-    let line = format!("removing {other} would leave 1 of 2 voters, 2 are needed; --force removes it anyway");
+    let voters = format!("1 of 2 voters, and a quorum is 2 (unreachable or behind: {down})");
+    let line = format!("removing {other} would leave {voters}; --force removes it anyway");
     refused(&["remove", other], 1, &line);
     // The node that is down can be removed.
     assert_eq!(cluster.call(&["remove", down]).code, 0);
     assert_eq!(cluster.call(&["remove", other]).code, 0);
-    refused(&["remove", &leader], 1, &format!("{leader} is the last voter and cannot be removed"));
+    refused(&["remove", &leader], 1, "no voter would be left");
     let directory = cluster.path(down);
     let directory = directory.canonicalize().unwrap();
     let line = format!("{down} was a node of this cluster before ({}): choose another name", directory.display());

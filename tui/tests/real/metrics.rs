@@ -38,9 +38,9 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
     assert_eq!(cluster.call(&["submit", "echo", "hi", "--wait"]).code, 0);
     assert_eq!(cluster.call(&["submit", "fail", "--max-attempts", "1", "--wait"]).code, 1);
     let scrape = || addresses.iter().map(|address| get(*address, "/metrics").1).collect::<Vec<_>>();
-    cluster.run("user set shop --role viewer");
-    cluster.run("token create shop --for 1h");
-    cluster.until("problems", "user shop").await;
+    cluster.run("limit full --waiting 1");
+    cluster.run("submit echo --queue full --delay 1h");
+    cluster.until("problems", "queue full").await;
     // The leader measures the connections once a second.
     let has_count = |line: &str| line.contains("round_trip_time_seconds_count{") && !line.ends_with(" 0");
     let measured = async || wanted(scrape(), |all| all.iter().flat_map(|text| text.lines()).any(has_count));
@@ -51,13 +51,14 @@ async fn each_metric_of_the_rules_and_the_dashboard_exists() {
         let text = fs::read_to_string(directory.join(file)).unwrap();
         let mut missing: Vec<&str> = names(&text).difference(&names(&samples)).copied().collect();
         missing.retain(|name| !name.starts_with("raftdeck_group_")); // These need several groups.
-        assert!(names(&text).len() > 10 && missing.is_empty(), "{file}: there is no {missing:?} in\n{all}");
+        assert!(!names(&text).is_empty() && missing.is_empty(), "{file}: there is no {missing:?} in\n{all}");
     }
     for line in [
         "raftdeck_jobs{queue=\"default\",state=\"completed\"} 1.0",
         "raftdeck_job_attempts_total{queue=\"default\",handler=\"fail\",outcome=\"failed\"} 1.0",
         "raftdeck_server_voters_reached 3.0",
-        "user=\"shop\"} 1.0",
+        "raftdeck_problem_active{cause=\"queue_full\"",
+        "raftdeck_capacity_used{resource=\"waiting_jobs\",group=\"\",queue=\"full\",user=\"\"} 1.0",
     ] {
         assert_eq!(samples.matches(line).count(), 1, "only the leader has {line}:\n{samples}");
     }

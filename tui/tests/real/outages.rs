@@ -2,7 +2,11 @@
 
 use std::fs;
 
-use raftdeck_shared::{groups::group_of_queue, ids::GroupId, wire::NewJob};
+use raftdeck_shared::{
+    groups::group_of_queue,
+    ids::GroupId,
+    wire::{LinkState, NewJob},
+};
 use raftdeck_test_support::{
     cluster::Cluster,
     wait::{wait_for, wanted},
@@ -63,9 +67,26 @@ async fn a_rolling_restart_begins_with_the_node_that_is_down() {
 fn a_rolling_restart_of_two_voters_warns_of_the_pause() {
     let cluster = Cluster::start(2, "");
     let output = cluster.call(&["restart", "--rolling"]);
-    assert!(output.code == 0 && output.err.starts_with("warning: the cluster has 2 voters, so"), "{output:?}");
+    assert!(output.code == 0 && output.err.starts_with("warning: with fewer than 3 voters"), "{output:?}");
     assert_eq!(output.out.matches(" restarted").count(), 2, "{output:?}");
-    assert!(cluster.run("restart n1").contains("1 group had no quorum while n1 was down"));
+    let warning = "stopping n1 leaves the cluster without a quorum";
+    assert!(cluster.run("restart n1 --dry-run").contains(warning));
+    let output = cluster.call(&["restart", "n1"]);
+    assert!(output.code == 0 && output.err.starts_with(&format!("warning: {warning}")), "{output:?}");
+}
+
+#[tokio::test]
+async fn a_started_node_counts_towards_the_quorum_when_its_command_returns() {
+    let cluster = Cluster::start(3, "");
+    for start in ["up --bg", "restart n1"].repeat(3) {
+        cluster.run("kill n1 --hard");
+        cluster.wait_for_leader().await;
+        cluster.run(start);
+        for place in 0..3 {
+            let peers = cluster.status(place).await.unwrap().peers;
+            assert!(peers.iter().all(|peer| peer.link() == LinkState::Up), "after `{start}`: {peers:?}");
+        }
+    }
 }
 
 /// The survivor has the job in its log, and has never learnt whether it was committed.
@@ -209,4 +230,20 @@ async fn the_only_link_between_two_followers_is_neither_restarted_nor_removed() 
     wait_for("a refusal", TIMEOUT, refusal).await;
     let output = cluster.call(&["remove", "n1"]);
     assert!(output.err.contains("--force removes it anyway"), "{output:?}");
+    let refused = cluster.client(None).remove_member(1, TIMEOUT).await.unwrap_err();
+    assert!(refused.to_string().contains("would leave 1 of 2 voters"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_frozen_follower_is_removed_with_and_without_force() {
+    for option in ["", " --force"] {
+        let cluster = Cluster::start(3, "");
+        let leader = cluster.wait_for_leader().await;
+        let frozen = if leader.name == "n1" { "n2" } else { "n1" };
+        cluster.run(&format!("freeze {frozen} --for 10m"));
+        cluster.run(&format!("remove {frozen}{option}"));
+        let members = cluster.call(&["members", "--json"]).json();
+        assert_eq!(members["members"].as_array().unwrap().len(), 2, "{members}");
+        cluster.run("submit echo x --wait");
+    }
 }

@@ -1,18 +1,21 @@
 //! A change shows what it does: in a dry run, in its reply, and in a question to a person who has left something out.
 
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::{
+    cluster::Cluster,
+    wait::{TIMEOUT, block_for, wanted},
+};
 
 use super::terminal::{Terminal, console};
 
 /// Runs a command that succeeds, and returns its stdout and its stderr together.
-fn said(cluster: &Cluster, line: &str) -> String {
+pub(super) fn said(cluster: &Cluster, line: &str) -> String {
     let output = cluster.call(&Vec::from_iter(line.split(' ')));
     assert!(!output.err.contains("error:"), "{line}: {output:?}");
     output.out + &output.err
 }
 
 #[track_caller]
-fn says(cluster: &Cluster, line: &str, parts: &[&str]) {
+pub(super) fn says(cluster: &Cluster, line: &str, parts: &[&str]) {
     let text = said(cluster, line);
     assert!(parts.iter().all(|part| text.contains(part)), "{line}:\n{text}");
 }
@@ -51,7 +54,7 @@ fn a_script_is_warned_of_what_it_omits_and_merge_keeps_that() {
         says(&cluster, next, &["warning: ", warning]);
         assert!(!said(&cluster, list).contains(kept));
     }
-    says(&cluster, "share set anne --jobs 1", &["warning: there is no user anne"]);
+    says(&cluster, "share set anne --jobs 1", &[r#"warning: no user is named "anne"; did you mean "ann"?"#]);
     cluster.run("user disable ann");
     assert!(cluster.call(&["user", "set", "ann", "--merge", "--queue", "a"]).err.contains("ann is disabled"));
 }
@@ -76,6 +79,12 @@ fn only_a_person_is_asked() {
     shows("the limit --running 8 is removed");
     terminal.run("y");
     shows("has these limits now, and no others\nwaiting 9");
+    // As under `ssh -t`, the command is the first process of a new terminal.
+    let dir = cluster.path("").display().to_string();
+    terminal.tmux(&["new-window", env!("CARGO_BIN_EXE_raftdeck"), "--dir", &dir, "limit", "mail", "--running", "1234"]);
+    block_for("a limit that nobody confirms", TIMEOUT, || {
+        wanted(cluster.run("limits --json"), |limits| limits.contains("1234"))
+    });
 }
 
 #[test]
@@ -84,11 +93,11 @@ fn a_preview_counts_what_goes_with_a_change() {
     for line in ["submit echo --queue parent --delay 1h", "submit echo --after 1", "submit echo --after 2"] {
         cluster.run(line);
     }
-    says(
-        &cluster,
-        "cancel 1 9 --dry-run",
-        &["Cancel jobs 1, 9?", "1 not found, 1 scheduled in parent", "2 dependent jobs"],
-    );
+    let in_part = cluster.call(&["cancel", "1", "9", "--dry-run"]);
+    assert_eq!(in_part.code, 1, "{in_part:?}");
+    for part in ["Cancel jobs 1, 9?", "1 not found, 1 scheduled in parent", "2 dependent jobs"] {
+        assert!(in_part.out.contains(part), "{in_part:?}");
+    }
     says(&cluster, "cancel --queue parent", &["cancelled 1 job", "2 dependent jobs"]);
     says(&cluster, "retry 1 --dependents --dry-run", &["2 dependent jobs"]);
     says(&cluster, "purge 9", &["purged 0 jobs; job 9 did not exist"]);

@@ -160,13 +160,23 @@ async fn call(channel: &Channel, path: &str) -> Code {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log() {
     let cluster = Cluster::with_tls(3);
-    let before = cluster.wait_until_equal().await;
     let (api, peer) = (cluster.file.nodes[0].api.to_string(), cluster.file.nodes[0].peer.to_string());
     let (certs, id) = (cluster.path("certs"), cluster.file.cluster_id.as_str());
     let status = async |credentials: &Credentials, address: &str| {
         let mut admin = AdminClient::new(credentials.channel(address).unwrap());
         admin.status(StatusRequest::default()).await.map(drop)
     };
+    // A certificate that expires. While it is valid, the cluster records it in its log.
+    let ca = CertificateAuthority::open(&certs).unwrap();
+    ca.sign_client(id, "late", Role::Admin, Duration::from_secs(5)).unwrap();
+    let late = Credentials::load(&Files::of_client(&certs, "late"));
+    wait_for("the end of a certificate", TIMEOUT, async || {
+        let error = status(&late, &api).await.err().ok_or("it is accepted")?;
+        wanted(log(&cluster, "n1"), |log| log.contains("certificate expired")).map(|_| error)
+    })
+    .await;
+    let before = cluster.wait_until_equal().await;
+    status(&late, &api).await.unwrap_err();
     // Garbage, an old version of TLS, and none.
     for address in [&api, &peer] {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -180,23 +190,14 @@ async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log
     }
     // An authority that the nodes do not trust; the client trusts theirs, too.
     let other = tempfile::tempdir().unwrap();
-    let ca = CertificateAuthority::create(other.path(), HOUR).unwrap();
-    ca.sign_client(id, "eve", Role::Admin, HOUR).unwrap();
+    let untrusted = CertificateAuthority::create(other.path(), HOUR).unwrap();
+    untrusted.sign_client(id, "eve", Role::Admin, HOUR).unwrap();
     let trusted =
         [other.path(), &certs].map(|directory: &Path| fs::read_to_string(directory.join(AUTHORITIES)).unwrap());
     fs::write(other.path().join(AUTHORITIES), trusted.concat()).unwrap();
     for address in [&api, &peer] {
         status(&Credentials::load(&Files::of_client(other.path(), "eve")), address).await.unwrap_err();
     }
-    // A certificate that expires.
-    let ca = CertificateAuthority::open(&certs).unwrap();
-    ca.sign_client(id, "late", Role::Admin, Duration::from_secs(5)).unwrap();
-    let late = Credentials::load(&Files::of_client(&certs, "late"));
-    wait_for("the end of a certificate", TIMEOUT, async || {
-        let error = status(&late, &api).await.err().ok_or("it is accepted")?;
-        wanted(log(&cluster, "n1"), |log| log.contains("certificate expired")).map(|_| error)
-    })
-    .await;
     // A client among the nodes, a node in the name of another one, and a node of another cluster.
     let admin = Credentials::load(&Files::of_client(&certs, OWN_CLIENT));
     status(&admin, &peer).await.unwrap_err();

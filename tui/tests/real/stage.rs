@@ -11,7 +11,7 @@ use super::terminal::{TIMEOUT, Terminal, console};
 
 struct Stage {
     terminal: Terminal,
-    _cluster: Cluster,
+    cluster: Cluster,
 }
 
 /// The nodes that the picture shows with a role.
@@ -24,7 +24,7 @@ impl Stage {
         let terminal = Terminal::open(name, (80, 24))?;
         let cluster = Cluster::slow_motion(nodes);
         terminal.run(&console(&cluster, ""));
-        let stage = Stage { terminal, _cluster: cluster };
+        let stage = Stage { terminal, cluster };
         stage.until("all followers", |screen| nodes_with(screen, "follower").len() == nodes - 1);
         Some(stage)
     }
@@ -50,7 +50,10 @@ impl Stage {
 
     /// Selects a node, and presses a key.
     fn on(&self, node: &str, key: &str) {
-        let steps = vec!["Down"; node[1..].parse::<usize>().unwrap() - 1];
+        // The cursor visits the cards row by row.
+        let cards: &[&str] =
+            if self.cluster.file.nodes.len() == 3 { &["n1", "n3", "n2"] } else { &["n1", "n5", "n2", "n4", "n3"] };
+        let steps = vec!["Down"; cards.iter().position(|card| *card == node).unwrap()];
         self.terminal.keys(&[&["g"], &steps[..], &[key]].concat());
     }
 

@@ -82,7 +82,7 @@ async fn a_node_in_a_tab_gets_the_settings_of_the_shell_that_restarts_it() {
     cluster.run("down");
     let Some(terminal) = Terminal::open("tab-settings", (140, 100)) else { return };
     let binary = format!("{} --dir {}", env!("CARGO_BIN_EXE_raftdeck"), cluster.path("").display());
-    terminal.run(&format!("{binary} up --tabs && RAFTDECK_MEMORY_BUDGET_MB=321 {binary} restart n1"));
+    terminal.run(&format!("{binary} up --tabs && RAFTDECK_MEMORY_BUDGET_MB=321 {binary} restart n1 --yes"));
     terminal.until("the restart", |screen| screen.contains("n1 restarted"));
     assert_eq!(cluster.wait_for_leader().await.memory.unwrap().budget_bytes, 321 * raftdeck_shared::wire::MB);
 }

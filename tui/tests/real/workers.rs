@@ -24,6 +24,15 @@ async fn a_worker_registers_its_handler_and_resumes_after_its_steps() {
         cluster.run("submit render --needs gpu --retry-delay 1ms --wait"),
         "1 completed in attempt 2: loaded in 1\n"
     );
+    assert!(cluster.call(&["quiet", "W"]).err.contains(r#"did you mean "w"?"#));
+    for (line, undo) in [("quiet w", "quiet w --off"), ("quiet w --off", "quiet w")] {
+        let before = cluster.run("workers");
+        assert!(cluster.run(&format!("{line} --dry-run")).trim_end().ends_with(undo));
+        cluster.run(line);
+        cluster.run(undo);
+        assert_eq!(cluster.run("workers"), before);
+        cluster.run(line);
+    }
     cluster.run("quiet w");
     cluster.run("submit render --expires 200ms");
     cluster.until("job 2", "discarded: expired").await;

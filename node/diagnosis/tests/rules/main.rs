@@ -1,8 +1,10 @@
 //! Each rule with what raises it and what does not.
 
+mod credentials;
 mod nodes;
 mod queues;
 mod site;
+mod truth;
 mod workloads;
 
 use raftdeck_diagnosis::{Kind, Remedy, Tracker, refusals::Refusals};
@@ -74,5 +76,39 @@ fn every_kind_survives_the_wire_and_is_documented() {
     for kind in Kind::of_nodes() {
         assert_eq!(Kind::of(&kind.problem(1, "")), kind);
         assert!(page.contains(&format!("| `{}` |", kind.name())), "{kind:?}");
+    }
+}
+
+#[test]
+fn the_remedy_for_failed_jobs_leads_to_their_errors_and_runs_none() {
+    for kind in [Kind::HandlerFailing, Kind::JobsDiscarded] {
+        let remedy =
+            Remedy::of(&Problem { queue: "pay".into(), handler: "charge".into(), ..kind.problem(1, "") }, "n1");
+        assert_eq!(remedy.command, None);
+        assert!(remedy.to_string().contains("`raftdeck errors --queue pay --handler charge`"), "{remedy}");
+    }
+}
+
+#[test]
+fn every_cause_of_a_queue_has_an_alert_and_every_alert_a_cause() {
+    let rules = include_str!("../../../../config/monitoring/alerts.yaml");
+    let selectors = rules.split("{cause=").skip(1).map(|rest| rest.split('"').nth(1).unwrap());
+    let selected = Vec::from_iter(selectors.flat_map(|names| names.split('|')));
+    for kind in Kind::of_nodes().filter(|kind| kind.is_of_work()) {
+        assert!(selected.contains(&&*kind.name()), "{kind:?}");
+    }
+    for name in selected {
+        assert!(Kind::of_nodes().any(|kind| kind.name() == name), "{name}");
+    }
+}
+
+#[test]
+fn a_queue_has_one_problem_whose_cause_follows_once_another_has_lasted() {
+    let found = |kind: Kind| vec![Problem { queue: "mail".into(), critical: Some(false), ..kind.problem(1, "") }];
+    let mut tracker = Tracker::default();
+    assert_eq!(tracker.update(found(Kind::HandlerFailing), Vec::new(), 1_000).len(), 1);
+    for (now_ms, expected) in [(2_000, Kind::HandlerFailing), (11_000, Kind::Backlog)] {
+        assert_eq!(tracker.update(found(Kind::Backlog), Vec::new(), now_ms), []);
+        assert_eq!(kinds(&tracker.problems()), [expected]);
     }
 }

@@ -1,8 +1,8 @@
 use raftdeck_diagnosis::{
     Kind,
-    disk_trend::DiskTrend,
+    capacity::{Capacity, Forecast, Resource},
     node::NodeSample,
-    replica::{FollowerSample, MemorySample, ReplicaHistory, ReplicaSample},
+    replica::{FollowerSample, ReplicaHistory, ReplicaSample},
 };
 use raftdeck_shared::wire::{DiskSpace, ProblemCause};
 
@@ -30,16 +30,17 @@ fn low_disk() {
 
 /// Returns the first minute with a warning. The limit is 1,000 bytes.
 fn first_disk_warning(free_bytes: impl Fn(u64) -> u64) -> Option<u64> {
-    let mut trend = DiskTrend::default();
+    let mut forecast = Forecast::default();
     (0..100).find(|minute| {
-        let disk_space = DiskSpace { free_bytes: free_bytes(*minute), limit_bytes: 1_000 };
-        trend.problem(&NodeSample { disk_space, ..NodeSample::default() }, minute * 60_000).is_some()
+        let disk = Capacity::new(Resource::Disk, 0, free_bytes(*minute).saturating_sub(1_000));
+        kinds(&forecast.problems(&[disk], minute * 60_000)) == [Kind::DiskFilling]
     })
 }
 
 #[test]
 fn only_a_fast_and_steady_fall_is_a_filling_disk() {
     assert_eq!(first_disk_warning(|minute| 100_000 - 1_000 * minute), Some(30));
+    assert_eq!(first_disk_warning(|minute| 100_000 - 10_000 * minute), Some(3));
     assert_eq!(first_disk_warning(|minute| 100_000 - 10 * minute), None);
     assert_eq!(first_disk_warning(|minute| if minute < 35 { 100_000 } else { 2_000 }), None);
     assert_eq!(first_disk_warning(|minute| 900 - minute), None, "low_disk reports this");
@@ -175,31 +176,43 @@ fn no_room_for_a_snapshot() {
 
 #[test]
 fn almost_full_memory() {
-    assert_eq!(
-        of_replica(&ReplicaSample {
-            memory: Some(MemorySample { percent: 80, ..MemorySample::default() }),
-            ..ReplicaSample::default()
-        }),
-        [Kind::Cause(ProblemCause::Memory)]
-    );
-    assert_eq!(
-        of_replica(&ReplicaSample {
-            memory: Some(MemorySample { percent: 79, ..MemorySample::default() }),
-            ..ReplicaSample::default()
-        }),
-        []
-    );
+    let at = |used| kinds(&Forecast::default().problems(&[Capacity::new(Resource::Memory, used, 100)], 0));
+    assert_eq!(at(80), [Kind::Cause(ProblemCause::Memory)]);
+    assert_eq!(at(79), []);
 }
 
 #[test]
 fn full_memory() {
     assert_eq!(
-        of_replica(&ReplicaSample {
-            memory: Some(MemorySample { percent: 100, ..MemorySample::default() }),
-            ..ReplicaSample::default()
-        }),
-        [Kind::Cause(ProblemCause::Memory), Kind::WritesRefused]
+        of_replica(&ReplicaSample { refuses_for_memory_of: Some(1), ..ReplicaSample::default() }),
+        [Kind::WritesRefused]
     );
+}
+
+#[test]
+fn a_capacity_says_when_it_will_be_full() {
+    let mut forecast = Forecast::default();
+    let mut at =
+        |minute: u64, used| forecast.problems(&[Capacity::new(Resource::ShareOfJobs, used, 1_000)], minute * 60_000);
+    assert_eq!(at(0, 790), []);
+    assert_eq!(at(1, 800)[0].detail, "has 800 of 1000 unfinished jobs of its share, full in about 20 min");
+    assert!(at(2, 790)[0].detail.ends_with("not growing"));
+    assert_eq!(at(3, 700), []);
+}
+
+#[test]
+fn a_leader_reports_that_its_quorum_has_no_vote_to_spare() {
+    let with_voters = |count: u64| {
+        let followers = (2..=count).map(|node| FollowerSample { node, ..FollowerSample::default() }).collect();
+        of_replica(&ReplicaSample {
+            voters: (1..=count).collect(),
+            followers,
+            stalled: vec![2],
+            ..ReplicaSample::default()
+        })
+    };
+    assert_eq!(with_voters(3), [Kind::QuorumAtRisk]);
+    assert_eq!(with_voters(5), []);
 }
 
 #[test]
@@ -305,7 +318,7 @@ fn three_crashes_are_a_problem_until_the_node_has_run_for_a_while() {
 }
 
 #[test]
-fn a_token_warns_in_its_last_week() {
-    let warns = |day: u64| raftdeck_diagnosis::node::token_expires("shop", 30 * 86_400_000, day * 86_400_000).is_some();
-    assert_eq!([22, 23, 29, 31].map(warns), [false, true, true, false]);
+fn a_monitored_cluster_needs_a_first_backup() {
+    let after = |hours: u64| of_node(&NodeSample { monitored_ms: hours * 3_600_000, ..NodeSample::default() });
+    assert_eq!([25, 26].map(after), [vec![], vec![Kind::BackupOverdue]]);
 }

@@ -2,12 +2,12 @@
 
 use raftdeck_diagnosis::{
     Kind,
-    scan::{REPORTED_MAX, Scan},
+    queues::{REPORTED_MAX, Scan},
     waiting::{BusyWorkers, Executors, Inspection, Work},
 };
 use raftdeck_jobs::{
-    Ack, Acks, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, JobOption, Machine, NewJob, Op,
-    PauseQueue, Purge, QueueLimits, Reply, SetLimits, Submit,
+    Ack, Acks, Cancel, Claim, ClaimedJob, Command, Cron, Failure, Failures, JobId, JobOption, Machine, NewJob, Op,
+    Overlap, PauseQueue, Purge, QueueLimits, Reply, Schedule, SetLimits, SetSchedule, Submit,
 };
 use raftdeck_shared::wire::Problem;
 
@@ -19,6 +19,7 @@ const LEASE_MS: u64 = 3_600_000;
 struct Group {
     machine: Machine,
     now_ms: u64,
+    lease_ms: u64,
     executors: Executors,
     scan: Scan,
     elsewhere: BusyWorkers,
@@ -29,11 +30,30 @@ fn job() -> NewJob {
     NewJob { queue: "mail".into(), handler: "send".into(), max_attempts: 1, ..NewJob::default() }
 }
 
+fn every_10s(job: NewJob) -> Schedule {
+    let expression = "*/10 * * * * *";
+    Schedule {
+        expression: expression.into(),
+        cron: Cron::parse(expression).unwrap(),
+        zone: Default::default(),
+        clock_change: Default::default(),
+        job,
+        overlap: Overlap::Skip,
+        catch_up: Default::default(),
+        catch_up_ms: 3_600_000,
+        jitter_ms: 0,
+        start_ms: None,
+        end_ms: None,
+        extras: Default::default(),
+    }
+}
+
 impl Group {
     fn with_jobs(count: usize) -> Group {
         let mut group = Group {
             machine: Machine::new(),
             now_ms: START_MS,
+            lease_ms: LEASE_MS,
             executors: Executors::default(),
             scan: Scan::default(),
             elsewhere: BusyWorkers::new(),
@@ -44,7 +64,8 @@ impl Group {
     }
 
     fn apply(&mut self, op: Op) -> Reply {
-        let command = Command::of(self.now_ms, op, None);
+        // With an elapsed time, the log has the format in which a job knows its schedule.
+        let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.now_ms, op, None) };
         self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }
 
@@ -62,7 +83,7 @@ impl Group {
             queues: queues.iter().map(|queue| (*queue).into()).collect(),
             handlers: vec!["send".into()],
             max_jobs: 1,
-            lease_ms: LEASE_MS,
+            lease_ms: self.lease_ms,
             round_robin: false,
         };
         let Reply::Claimed(mut jobs) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
@@ -133,7 +154,8 @@ fn a_delayed_job_waits_only_from_its_time_on() {
 #[test]
 fn an_executor_that_is_busy_with_another_handler_is_not_missing() {
     let mut group = Group::with_jobs(1);
-    group.executors = Executors { names: vec!["w1".into()], handlers: ["resize".into()].into() };
+    group.executors =
+        Executors { names: vec!["w1".into()], handlers: ["resize".into()].into(), ..Executors::default() };
     group.claim();
     group.submit(vec![NewJob { queue: "images".into(), handler: "resize".into(), ..job() }]);
     assert_eq!(group.after(60), []);
@@ -153,7 +175,7 @@ fn a_pause_is_a_problem_while_jobs_wait() {
 
 #[test]
 fn an_unusual_run_is_stuck_sooner_if_jobs_wait_behind_it() {
-    for (jobs, seconds) in [(3, 100), (2, 300)] {
+    for (jobs, seconds) in [(3, 100), (2, 1_200)] {
         let mut group = Group::with_jobs(jobs);
         group.complete(1);
         group.claim();
@@ -172,11 +194,17 @@ fn a_long_first_run_is_stuck_only_if_it_ignores_a_cancel() {
 }
 
 #[test]
-fn a_worker_is_lost_when_its_lease_expires() {
+fn one_lost_worker_is_no_problem_but_a_crash_loop_is() {
     let mut group = Group::with_jobs(1);
+    group.lease_ms = 30_000;
     group.claim();
-    assert_eq!(group.after(LEASE_MS / 1_000)[0].detail, "worker w1 was lost: its lease expired");
-    assert_eq!(group.after(120), []);
+    assert_eq!(group.after(45), []);
+    for count in 2..5 {
+        group.submit(vec![job()]);
+        group.claim();
+        assert_eq!(group.after(45)[0].detail, format!("workers keep getting lost: {count} times, last w1"));
+    }
+    assert_eq!(group.after(135), []);
 }
 
 #[test]
@@ -192,7 +220,7 @@ fn a_handler_fails_until_it_succeeds_or_its_jobs_are_purged() {
     group.complete(5);
     assert_eq!(group.after(1), []);
     group.fail(5);
-    assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing, Kind::JobsDiscarded]);
+    assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
     group.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }));
     assert_eq!(group.after(1), []);
 }
@@ -231,16 +259,16 @@ fn a_worker_that_keeps_up_with_another_queue_does_not_serve_this_one() {
 }
 
 #[test]
-fn a_handler_fails_if_it_kills_one_worker_after_the_other() {
-    let mut group = Group::with_jobs(14);
+fn a_dead_worker_counts_as_one_failure_however_many_jobs_it_had() {
+    let mut group = Group::with_jobs(1);
+    group.complete(1);
+    group.lease_ms = 5_000;
+    group.submit(vec![NewJob { max_attempts: 2, ..job() }; 10]);
     for _ in 0..10 {
         group.claim();
     }
-    for _ in 0..4 {
-        assert!(!kinds(&group.after(LEASE_MS / 1_000)).contains(&Kind::HandlerFailing));
-        group.claim();
-    }
-    assert_eq!(kinds(&group.after(LEASE_MS / 1_000)), [Kind::WorkerLost, Kind::HandlerFailing]);
+    assert_eq!(group.after(5), []);
+    assert_eq!(group.after(20), []);
 }
 
 #[test]
@@ -302,8 +330,8 @@ fn a_replica_that_has_counted_nothing_keeps_known_problems_until_they_end() {
         since_ms: START_MS,
         ..kind.problem(1, "")
     };
-    group.known = vec![known(Kind::JobStuck, id.0), known(Kind::HandlerFailing, 99)];
-    assert_eq!(kinds(&group.after(20)), [Kind::JobStuck, Kind::HandlerFailing]);
+    group.known = vec![known(Kind::JobStuck, id.0), Problem { last_ms: START_MS, ..known(Kind::HandlerFailing, 99) }];
+    assert_eq!(kinds(&group.after(20)), [Kind::JobStuck]);
     group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
     group.complete(1);
     assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
@@ -319,5 +347,89 @@ fn an_unregistered_worker_is_lost_unless_it_came_for_a_backlog() {
         group.complete(1);
         group.submit(vec![job()]);
         assert_eq!(kinds(&group.after(20)), expected);
+    }
+}
+
+#[test]
+fn a_retry_as_a_new_job_is_a_failed_attempt_at_the_same_work() {
+    let mut group = Group::with_jobs(5);
+    for minute in 1..=5 {
+        for _ in 0..5 {
+            let ClaimedJob { id, token, .. } = group.claim();
+            let retry = (NewJob { delay_ms: 60_000, ..job() }, vec![JobOption::RetryOf(id)]);
+            group.apply(Op::Submit(Submit::with_options(vec![retry])));
+            group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+        }
+        let problems = group.after(60);
+        assert_eq!(kinds(&problems), [Kind::HandlerFailing]);
+        assert_eq!((problems[0].since_ms, problems[0].critical), (START_MS, Some(minute == 5)));
+    }
+    assert_eq!(group.machine.service().statistics("mail", group.now_ms, 1)[0].ever, [0, 25]);
+    group.complete(5);
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn discards_are_judged_against_what_the_queue_tolerates() {
+    let mut group = Group::with_jobs(1);
+    group.complete(1);
+    for (percent, expected) in
+        [(None, vec![Kind::JobsDiscarded]), (Some(25), vec![]), (Some(10), vec![Kind::JobsDiscarded])]
+    {
+        let limits =
+            QueueLimits { max_discarded_ppm: percent.map(|percent| percent * 10_000), ..QueueLimits::default() };
+        group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+        group.submit(vec![job(); 300]);
+        for _ in 0..60 {
+            group.complete(4);
+            group.fail(1);
+        }
+        assert_eq!(kinds(&group.after(1)), expected);
+    }
+}
+
+#[test]
+fn a_job_names_the_reason_why_the_nodes_cannot_run_its_handler() {
+    let mut group = Group::with_jobs(1);
+    let unavailable = [("send".into(), "program ./send.sh does not exist".into())].into();
+    group.executors = Executors { names: vec!["w1".into()], handlers: ["send".into()].into(), unavailable };
+    let reason = group.reason(1).unwrap();
+    assert_eq!(reason, "its handler cannot run: program ./send.sh does not exist");
+    assert!(group.after(15)[0].detail.starts_with(&reason));
+}
+
+#[test]
+fn a_full_queue_stays_full_between_a_claim_and_the_next_submit() {
+    let mut group = Group::with_jobs(10);
+    let limits = QueueLimits { waiting: Some(10), ..QueueLimits::default() };
+    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    group.after(1);
+    group.complete(1);
+    assert_eq!(kinds(&group.after(1)), [Kind::QueueFull]);
+}
+
+#[test]
+fn a_queue_that_tolerates_nothing_reports_one_discard() {
+    let mut group = Group::with_jobs(1);
+    let limits = QueueLimits { max_discarded_ppm: Some(0), ..QueueLimits::default() };
+    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    group.fail(1);
+    assert_eq!(group.after(1)[0].critical, Some(true));
+}
+
+#[test]
+fn skipped_runs_are_late_work_but_a_run_within_its_timeout_is_not_called_stuck() {
+    for (timeout_ms, seconds, kind) in [(None, 100, Kind::JobStuck), (Some(LEASE_MS), 310, Kind::Backlog)] {
+        let mut group = Group::with_jobs(1);
+        group.complete(1);
+        let schedule = every_10s(NewJob { timeout_ms, ..job() });
+        group.apply(Op::SetSchedule(SetSchedule { name: "digest".into(), schedule: schedule.into(), replace: false }));
+        group.after(10);
+        group.claim();
+        for _ in 1..seconds {
+            assert_eq!(group.after(1), []);
+        }
+        let problems = group.after(1);
+        assert_eq!((kinds(&problems), &*problems[0].schedule), (vec![kind], "digest"));
     }
 }

@@ -1,15 +1,17 @@
 //! Producers and workers on the real state machine, in virtual time. Their behaviour is a function of the second.
 
+use std::hash::{DefaultHasher, Hasher as _};
+
 use raftdeck_diagnosis::{
     Tracker,
-    scan::Scan,
+    queues::Scan,
     waiting::{BusyWorkers, Executors, Inspection},
 };
 use raftdeck_jobs::{
-    Ack, Acks, Claim, Command, Failure, Failures, JobOption, JobState, Lease, Machine, NewJob, Op, QueueLimits,
-    Register, Reply, Report, SetLimits, Submit,
+    Ack, Acks, Claim, Command, Failure, Failures, JobOption, JobState, Jobs, Lease, Machine, NewJob, Op, QueueLimits,
+    Register, Release, Reply, Report, SetLimits, Submit,
 };
-use raftdeck_shared::wire::Problem;
+use raftdeck_shared::wire::{JournalRecord, Problem};
 use raftdeck_types::Progress;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -26,6 +28,7 @@ pub(crate) struct Producer {
     pub(crate) job: NewJob,
     pub(crate) options: Vec<JobOption>,
     arrivals: fn(u64) -> Arrivals,
+    pub(crate) rate_factor: f64,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -34,6 +37,14 @@ pub(crate) enum Duty {
     /// It finishes its jobs and leaves.
     Off,
     Dead,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Fate {
+    Fails,
+    Snoozes,
+    Hangs,
+    IsDiscarded,
 }
 
 pub(crate) struct Worker {
@@ -47,6 +58,9 @@ pub(crate) struct Worker {
     pub(crate) duty: fn(u64) -> Duty,
     pub(crate) run_ms: fn(u64) -> u64,
     pub(crate) failure_share: fn(u64) -> f64,
+    /// The shares of the jobs that meet the same fate in every attempt.
+    pub(crate) fates: Vec<(Fate, f64)>,
+    pub(crate) run_percent: u64,
     pub(crate) lease_ms: u64,
     was_on: bool,
     running: Vec<(Lease, u64)>,
@@ -55,8 +69,9 @@ pub(crate) struct Worker {
 pub(crate) struct Site {
     machine: Machine,
     rng: StdRng,
-    now_ms: u64,
-    producers: Vec<Producer>,
+    pub(crate) now_ms: u64,
+    pub(crate) journal: Vec<JournalRecord>,
+    pub(crate) producers: Vec<Producer>,
     workers: Vec<Worker>,
     scan: Scan,
     tracker: Tracker,
@@ -68,6 +83,7 @@ impl Site {
             machine: Machine::new(),
             rng: StdRng::seed_from_u64(seed),
             now_ms: START_MS,
+            journal: Vec::new(),
             producers: Vec::new(),
             workers: Vec::new(),
             scan: Scan::default(),
@@ -78,7 +94,7 @@ impl Site {
     /// The handler has the name of the queue.
     pub(crate) fn producer(&mut self, queue: &str, arrivals: fn(u64) -> Arrivals) -> &mut Producer {
         let job = NewJob { queue: queue.into(), handler: queue.into(), max_attempts: 20, ..NewJob::default() };
-        self.producers.push(Producer { job, options: Vec::new(), arrivals });
+        self.producers.push(Producer { job, options: Vec::new(), arrivals, rate_factor: 1.0 });
         self.producers.last_mut().unwrap()
     }
 
@@ -95,6 +111,8 @@ impl Site {
             duty: |_| Duty::On,
             run_ms,
             failure_share: |_| 0.0,
+            fates: Vec::new(),
+            run_percent: 100,
             lease_ms: 3_600_000,
             was_on: false,
             running: Vec::new(),
@@ -112,6 +130,25 @@ impl Site {
 
     pub(crate) fn apply(&mut self, op: Op) -> Reply {
         self.machine.apply(self.machine.applied() + 1, &Command::of(self.now_ms, op, None)).answers.remove(0).reply
+    }
+
+    pub(crate) fn jobs(&self) -> &Jobs {
+        self.machine.service()
+    }
+
+    /// A new leader has the same jobs, statistics and problems, but no trends.
+    pub(crate) fn fail_over(&mut self) {
+        self.scan = Scan::default();
+    }
+
+    pub(crate) fn describe_journal(&self) -> String {
+        let lines = self.journal.iter().map(|record| {
+            let change = record.problem.as_ref().unwrap();
+            let problem = change.problem.as_ref().unwrap();
+            let [at, since] = [record.at_ms, problem.since_ms].map(|ms| (ms - START_MS) / 1_000);
+            format!("  {at}: {} since {since}: {}\n", if change.ended { "end" } else { "problem" }, problem.detail)
+        });
+        Vec::from_iter(lines).concat()
     }
 
     pub(crate) fn second(&self) -> u64 {
@@ -152,7 +189,7 @@ impl Site {
             now_ms: self.now_ms,
         };
         let found = self.scan.step(inspection, &self.tracker.of_group(1));
-        self.tracker.update(found, Vec::new(), self.now_ms);
+        self.journal.extend(self.tracker.update(found, Vec::new(), self.now_ms));
         self.tracker.problems()
     }
 
@@ -164,7 +201,7 @@ impl Site {
                 Arrivals::Bulk(count) if self.now_ms.is_multiple_of(1_000) => count,
                 Arrivals::Bulk(_) => 0,
                 Arrivals::PerSecond(rate) => {
-                    let chance = rate * STEP_MS as f64 / 1000.0 / f64::from(TRIALS);
+                    let chance = producer.rate_factor * rate * STEP_MS as f64 / 1000.0 / f64::from(TRIALS);
                     (0..TRIALS).filter(|_| self.rng.random_bool(chance)).count()
                 }
             };
@@ -194,7 +231,8 @@ impl Site {
         worker.was_on = is_on;
         worker.running.retain(|&(lease, end_ms)| {
             let Lease { job, token } = lease;
-            if self.now_ms < end_ms {
+            let fate = fate_of(job.0, &worker.fates);
+            if self.now_ms < end_ms || fate == Some(Fate::Hangs) {
                 if worker.reports_progress && self.now_ms.is_multiple_of(5_000) {
                     self.apply(Op::Report(Report {
                         lease,
@@ -203,8 +241,11 @@ impl Site {
                 }
                 return true;
             }
-            if self.rng.random_bool((worker.failure_share)(second)) {
-                let failure = Failure { job, token, error: "503".into(), retry_after_ms: None, non_retryable: false };
+            if fate == Some(Fate::Snoozes) {
+                self.apply(Op::Release(Release { leases: vec![lease], delay_ms: 15_000 }));
+            } else if fate.is_some() || self.rng.random_bool((worker.failure_share)(second)) {
+                let non_retryable = fate == Some(Fate::IsDiscarded);
+                let failure = Failure { job, token, error: "503".into(), retry_after_ms: None, non_retryable };
                 self.apply(Op::Fail(Failures { failures: vec![failure] }));
             } else {
                 self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result: Default::default() }] }));
@@ -229,7 +270,7 @@ impl Site {
             // A payload is the run time of its job, or makes the worker forget the job.
             let payload = self.machine.service().job(job.id).unwrap().payload.clone();
             let run_ms = match str::from_utf8(&payload).unwrap() {
-                "" => (worker.run_ms)(second) * self.rng.random_range(50..=150) / 100,
+                "" => (worker.run_ms)(second) * worker.run_percent / 100 * self.rng.random_range(50..=150) / 100,
                 "poison" => continue,
                 ms => ms.parse().unwrap(),
             };
@@ -240,4 +281,14 @@ impl Site {
             worker.running.push((Lease { job: job.id, token: job.token }, start_ms + run_ms));
         }
     }
+}
+
+fn fate_of(job: u64, fates: &[(Fate, f64)]) -> Option<Fate> {
+    let mut hasher = DefaultHasher::new();
+    hasher.write_u64(job);
+    let mut place = hasher.finish() as f64 / u64::MAX as f64;
+    fates.iter().find_map(|(fate, share)| {
+        place -= share;
+        (place < 0.0).then_some(*fate)
+    })
 }

@@ -5,7 +5,7 @@ use raftdeck_jobs::{JobOption, Op, PauseQueue, QueueLimits, Quiet, Rate};
 
 use super::site::{
     Arrivals::{self, Bulk, PerSecond},
-    Duty, Site,
+    Duty, Fate, Site,
 };
 
 /// The second in which a degradation begins.
@@ -68,7 +68,9 @@ fn healthy(seed: u64) -> Site {
     site.producer("countdown", |_| PerSecond(0.1)).job.delay_ms = 600_000;
     site.worker("countdown", 1, |_| 100);
 
+    // One in 10,000 jobs fails four times, and then takes seven minutes.
     site.producer("retried", |_| PerSecond(0.5));
+    site.limit("retried", QueueLimits { max_wait_ms: Some(1_800_000), ..QueueLimits::default() });
     for _ in 0..2 {
         site.worker("retried", 1, |_| 300).failure_share = |_| 0.1;
     }
@@ -93,6 +95,16 @@ fn healthy(seed: u64) -> Site {
     site.producer("render", |second| every(second, 7_200, 12));
     site.limit("render", QueueLimits { running: Some(1), ..QueueLimits::default() });
     site.worker("render", 4, |_| 180_000);
+
+    site.producer("rejects", |_| PerSecond(1.0));
+    site.worker("rejects", 2, |_| 100).fates = vec![(Fate::IsDiscarded, 0.04)];
+
+    site.producer("fast-import", |second| PerSecond(if second % 3_600 < 60 { 6.0 } else { 0.0 }));
+    site.worker("fast-import", 3, |_| 900);
+
+    site.producer("one-long", |_| PerSecond(0.2));
+    site.producer("one-long", |second| every(second + 3_500, 3_600, 1)).job.payload = "360000".into();
+    site.worker("one-long", 2, |_| 100);
 
     site.producer("long-job", |second| every(second, 3_600, 1)).job.payload = "1000000".into();
     site.worker("long-job", 1, |_| 0);
@@ -281,8 +293,62 @@ fn jobs_that_expire() {
 
 #[test]
 fn a_poison_job() {
-    is_named(Kind::PoisonJob, "has lost its worker 2 times", |site| {
+    is_named(Kind::PoisonJob, "has lost its worker 3 times", |site| {
         site.producer("shop", once).job.payload = "poison".into();
-        site.workers_of("shop").for_each(|worker| worker.lease_ms = 30_000);
+        site.workers_of("shop").for_each(|worker| worker.lease_ms = 10_000);
+    });
+}
+
+fn all_workers_get(fate: Fate, share: f64, site: &mut Site) {
+    site.producers.last_mut().unwrap().job.max_attempts = 25;
+    for worker in site.workers_of("shop") {
+        worker.fates = vec![(fate, share)];
+        worker.run_percent = 10;
+    }
+}
+
+#[test]
+fn most_jobs_fail_in_every_attempt() {
+    is_named(Kind::HandlerFailing, "shop fails", |site| all_workers_get(Fate::Fails, 0.6, site));
+}
+
+#[test]
+fn every_job_snoozes() {
+    is_named(Kind::JobsSnoozed, "keeps snoozing", |site| all_workers_get(Fate::Snoozes, 1.0, site));
+}
+
+#[test]
+fn a_third_of_the_jobs_is_rejected() {
+    is_named(Kind::JobsDiscarded, "were discarded", |site| all_workers_get(Fate::IsDiscarded, 0.3, site));
+}
+
+#[test]
+fn a_deploy_starts_no_worker() {
+    is_named(Kind::NoWorker, "has stopped", |site| {
+        site.workers_of("shop").for_each(|worker| worker.duty = |_| Duty::Off);
+    });
+}
+
+#[test]
+fn a_tenth_of_the_jobs_fails_in_every_attempt() {
+    is_named(Kind::HandlerFailing, "shop fails", |site| all_workers_get(Fate::Fails, 0.1, site));
+}
+
+#[test]
+fn low_priority_starves_slowly() {
+    is_named(Kind::Backlog, "waiting", |site| {
+        site.producer("shop", |second| Bulk(if second == ONSET { 6 } else { 3 }));
+        site.producer("shop", |second| every(second, 6, 1)).job.priority = 9;
+        let count = site.producers.len();
+        site.producers[count - 3].rate_factor = 0.0;
+        site.producers[count - 2].job.payload = "1000".into();
+    });
+}
+
+#[test]
+fn one_failing_worker_whose_jobs_others_complete() {
+    is_named(Kind::WorkerFailing, "shop-3 has failed", |site| {
+        all_workers_get(Fate::Fails, 0.0, site);
+        site.workers_of("shop").last().unwrap().failure_share = |_| 1.0;
     });
 }

@@ -17,6 +17,9 @@ use tokio::{
 
 use super::{Active, Fate, Faults};
 
+/// A failed write ends the process, so it waits until the reply to the injection has had this time to leave.
+const REPLY_TIME: Duration = Duration::from_millis(100);
+
 /// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
@@ -121,11 +124,13 @@ impl Faults {
             }
         }
         let refusal = self.with(|id, active| match active.fault {
-            Fault::DiskFull(_) => Some(StorageError::as_if_full(id)),
-            Fault::FailedFsync(_) => Some(StorageError::as_if_unsynced(id)),
+            Fault::DiskFull(_) => Some((active.since, StorageError::as_if_full(id))),
+            Fault::FailedFsync(_) => Some((active.since, StorageError::as_if_unsynced(id))),
             _ => None,
         });
-        refusal.map_or(Ok(()), Err)
+        let Some((injected, error)) = refusal else { return Ok(()) };
+        sleep_until(injected + REPLY_TIME).await;
+        Err(error)
     }
 
     /// The time until which a write has to wait.

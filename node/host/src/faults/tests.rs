@@ -216,7 +216,9 @@ async fn a_full_disk_and_a_failed_fsync_look_like_disk_errors() {
     ] {
         let faults = faults(true);
         inject(&faults, fault);
+        let injected = Instant::now();
         assert_eq!(faults.before_log_write().await.unwrap_err().to_string(), line);
+        assert_eq!(injected.elapsed(), 100 * MS, "the reply leaves before the process ends");
         faults.heal(&HealFaultsRequest::default());
         faults.before_log_write().await.unwrap();
     }

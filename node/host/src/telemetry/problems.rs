@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard},
+    sync::{Mutex, MutexGuard, OnceLock},
+    time::Instant,
 };
 
-use raftdeck_diagnosis::{Kind, Remedy, Tracker, waiting::BusyWorkers};
+use raftdeck_diagnosis::{Kind, Remedy, Tracker, capacity::Capacity, waiting::BusyWorkers};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::{
     plain::plain,
@@ -21,6 +22,8 @@ pub struct Problems {
     /// Those that only a restart can end.
     permanent: Mutex<Vec<Problem>>,
     leaders: Mutex<FromLeaders>,
+    capacities: Mutex<Vec<Capacity>>,
+    pub first_scrape: OnceLock<Instant>,
 }
 
 /// What the leaders of all groups have told this node.
@@ -36,6 +39,11 @@ pub struct FromLeaders {
 impl Problems {
     pub fn tracker(&self) -> MutexGuard<'_, Tracker> {
         self.tracker.lock().expect("no holder panics")
+    }
+
+    /// The table of the last round.
+    pub fn capacities(&self) -> MutexGuard<'_, Vec<Capacity>> {
+        self.capacities.lock().expect("no holder panics")
     }
 
     pub fn leaders(&self) -> MutexGuard<'_, FromLeaders> {

@@ -1,19 +1,33 @@
-//! Records the requests that are refused for a reason that an operator can remove.
+//! Records the requests that are refused for a reason that an operator can remove, and the credentials that are in use.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 
-use raftdeck_diagnosis::{Kind, refusals::Refusals, replica::out_of_memory};
+use raftdeck_diagnosis::{Kind, credentials::Credentials, refusals::Refusals, replica::out_of_memory};
 use raftdeck_replica::group::Refused;
 use raftdeck_shared::wire::Problem;
 
 use crate::clock::wall_ms;
 
 #[derive(Debug, Default)]
-pub struct RecentRefusals(Mutex<Refusals>);
+pub struct RecentRefusals {
+    refusals: Mutex<Refusals>,
+    credentials: Mutex<Credentials>,
+}
 
 impl RecentRefusals {
     pub fn problems(&self) -> Vec<Problem> {
-        self.0.lock().expect("no holder panics").problems(wall_ms())
+        self.refusals.lock().expect("no holder panics").problems(wall_ms())
+    }
+
+    pub fn credentials(&self) -> MutexGuard<'_, Credentials> {
+        self.credentials.lock().expect("no holder panics")
+    }
+
+    /// A request could not be passed on to a leader whose heartbeats arrive.
+    pub fn forward_failed(&self, leader: u64, api: &str) {
+        self.add(
+            Kind::ForwardsFail.problem(leader, format!("requests cannot be forwarded to it: {api} does not answer")),
+        );
     }
 
     pub fn limit_reached(&self, why: &str) {
@@ -45,12 +59,13 @@ impl RecentRefusals {
             Refused::Transferring { .. }
             | Refused::AskAgain(_)
             | Refused::NotNow(_)
+            | Refused::LosesQuorum(_)
             | Refused::UnknownHandler(_)
             | Refused::ForeignLease { .. } => {}
         }
     }
 
     fn add(&self, problem: Problem) {
-        self.0.lock().expect("no holder panics").add(problem, wall_ms());
+        self.refusals.lock().expect("no holder panics").add(problem, wall_ms());
     }
 }

@@ -37,3 +37,16 @@ fn a_user_does_not_hide_the_format_of_an_option() {
     let op = Op::Submit(Submit::with_options(vec![(job(), vec![option])]));
     assert_eq!(Logged::of(&op, Some("shop")).format(), LogFormat(6));
 }
+
+#[test]
+fn the_link_of_a_retry_is_left_out_for_older_members_and_the_call_stays_the_same() {
+    for others in [vec![], vec![JobOption::Suspended]] {
+        let options = [others, vec![JobOption::RetryOf(JobId(1))]].concat();
+        let op = Op::Submit(Submit::with_options(vec![(job(), options)]));
+        assert_eq!(Logged::of(&op, None).format(), LogFormat(7));
+        let mut older = op.clone();
+        older.downgrade(|feature| LogFormat(6).has(feature));
+        assert!(Logged::of(&older, None).format() < LogFormat(7));
+        assert_eq!(older.request_digest(), op.request_digest());
+    }
+}

@@ -36,6 +36,11 @@ impl QueueCounts {
         self.total() - self.finished()
     }
 
+    /// How many count against its limit of waiting jobs.
+    pub fn waiting(&self) -> u64 {
+        self.live() - self.get(JobState::Running)
+    }
+
     /// How many jobs of the queue have ended.
     pub fn finished(&self) -> u64 {
         JobState::ALL.into_iter().filter(|state| state.is_final()).map(|state| self.get(state)).sum()

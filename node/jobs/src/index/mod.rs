@@ -8,4 +8,5 @@ pub(crate) mod paused;
 pub(crate) mod ready;
 pub(crate) mod recent;
 pub(crate) mod rotations;
+pub(crate) mod setbacks;
 pub(crate) mod sorted;

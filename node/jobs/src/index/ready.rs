@@ -173,7 +173,11 @@ impl Ready {
     }
 
     pub(crate) fn routes_of_queue(&self, queue: &str) -> impl Iterator<Item = &Name> {
-        let lanes = self.by_queue.range((Name::from(queue), Name::default())..);
+        self.routes_of_queue_from(queue, "")
+    }
+
+    pub(crate) fn routes_of_queue_from(&self, queue: &str, first: &str) -> impl Iterator<Item = &Name> {
+        let lanes = self.by_queue.range((Name::from(queue), Name::from(first))..);
         lanes.take_while(move |(own, _)| own == queue).map(|(_, route)| route)
     }
 

@@ -199,6 +199,15 @@ impl Job {
         Some(settled.token)
     }
 
+    /// Why a job that was just discarded was. The record has that as the note of its last event.
+    pub(crate) fn discard_reason(&self) -> DiscardReason {
+        let is_noted = |reason: &DiscardReason| self.history.last().is_some_and(|last| last.note == reason.as_str());
+        [DiscardReason::NonRetryable, DiscardReason::Expired]
+            .into_iter()
+            .find(is_noted)
+            .unwrap_or(DiscardReason::Exhausted)
+    }
+
     /// When the last attempt began, and when it ended.
     pub fn last_attempt(&self) -> Option<(u64, Option<u64>)> {
         let claim = self.history.iter().rposition(|event| event.what == HistoryKind::Claimed)?;

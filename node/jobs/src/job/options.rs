@@ -82,6 +82,8 @@ pub enum JobOption {
     Notes(Notes),
     /// Only in a record: the job or the batch whose end has cancelled it.
     CancelledBy(Condition),
+    /// Is the next attempt at a job that is running, as a retry of Celery is. Only the statistics and the diagnosis read this.
+    RetryOf(JobId),
 }
 
 choice! {
@@ -175,6 +177,7 @@ impl JobOption {
             | Self::Scheduled { .. } => 4,
             Self::Owner(_) | Self::Notes(_) => 5,
             Self::CancelledBy(_) => 6,
+            Self::RetryOf(_) => 7,
         }
     }
 
@@ -207,6 +210,7 @@ impl JobOption {
             | Self::UnknownHandler
             | Self::Notes(_)
             | Self::CancelledBy(_)
+            | Self::RetryOf(_)
             | Self::Progress(_) => None,
         }
     }
@@ -248,6 +252,7 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         | JobOption::Owner(_)
         | JobOption::Notes(_)
         | JobOption::CancelledBy(_)
+        | JobOption::RetryOf(_)
         | JobOption::UnknownHandler => Ok(()),
     })
 }
@@ -276,6 +281,10 @@ impl JobOptions {
 
     pub fn batch(&self) -> Option<&Name> {
         self.iter().find_map(|option| if let JobOption::Batch(batch) = option { Some(batch) } else { None })
+    }
+
+    pub(crate) fn retry_of(&self) -> Option<JobId> {
+        self.iter().find_map(|option| if let JobOption::RetryOf(job) = option { Some(*job) } else { None })
     }
 
     /// The labels that the worker must have.

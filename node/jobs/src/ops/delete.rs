@@ -42,7 +42,6 @@ impl JobOp for Delete {
             if jobs.was_made(*job) {
                 jobs.withdraw(*job);
                 jobs.statistics.dismiss(*job);
-                jobs.statistics.deletions += 1;
             }
         }
         jobs.note_deletion(at);

@@ -212,6 +212,7 @@ impl Jobs {
         self.counts.wake(&new.queue);
         let job = Arc::new(Job::submit(id, new, options, at));
         self.batches.join(&job);
+        self.link_retry(&job, at);
         let state = self.put(job, at).state;
         Submitted { id, state, index: at.index, duplicate: false }
     }

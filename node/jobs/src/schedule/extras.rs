@@ -32,6 +32,7 @@ impl Extras {
                 Err(refuse("after a single job", "which finishes only once; wait for a batch or an event instead"))
             }
             JobOption::Fence { .. } => Err(refuse("fenced", "but a schedule holds no lock")),
+            JobOption::RetryOf(_) => Err(refuse("a retry", "but each run is new work")),
             _ => Ok(()),
         })?;
         options::validate(&self.options)

@@ -7,16 +7,13 @@ use std::collections::BTreeSet;
 use raftdeck_machine::{Map, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 
-use super::losses::{Losses, Poison, Series};
+use super::losses::{Losses, Series};
 use crate::{
     job::{HistoryKind, Job},
     limits::{SCHEDULES_MAX, WORKERS_MAX},
 };
 
 const OUTCOMES_KEPT: u32 = 20;
-
-/// One expired lease is no fault of its job.
-const POISON_FROM: u32 = 2;
 
 /// A worker that waits for jobs starts one within this time.
 pub(super) const NEW_MS: u64 = 2_000;
@@ -26,19 +23,19 @@ pub(super) const NEW_MS: u64 = 2_000;
 pub struct Activity {
     pub last_start: Option<WorkerEvent>,
     pub last_start_needed_labels: bool,
-    /// When a job last started that no idle worker had been waiting for.
-    pub last_late_start_ms: u64,
+    /// When a worker last came to jobs that had found none, and how long the first of them had waited.
+    pub last_return_ms: u64,
+    pub last_absence_ms: u64,
     /// When an attempt last ended.
     pub last_end_ms: u64,
+    pub last_completion_ms: u64,
+    /// The attempts that have failed or were snoozed since then.
+    pub setbacks_in_a_row: u64,
     pub totals: Totals,
     pub losses: Losses,
-    /// The last lease that expired.
-    pub last_loss: Option<WorkerEvent>,
-    pub has_completed_since_loss: bool,
     /// Of the attempts that have completed.
     pub longest_run_ms: Option<u64>,
     pub outcomes: Outcomes,
-    pub failures: Option<FailureSeries>,
 }
 
 /// The attempts since this replica began to count.
@@ -57,24 +54,14 @@ pub struct WorkerEvent {
     pub at_ms: u64,
 }
 
-/// The latest series of failed attempts.
+/// The discarded jobs of a schedule since its last completed one.
 #[derive(Clone, Copy, Debug)]
-pub struct FailureSeries {
+pub struct LostRuns {
     pub first_ms: u64,
-    pub last_ms: u64,
     pub last_job: JobId,
 }
 
-/// The failed attempts of a schedule since its last completed job.
-#[derive(Clone, Copy, Debug)]
-pub struct ScheduleFailures {
-    pub first_ms: u64,
-    pub attempts: u64,
-    pub has_discarded: bool,
-    pub last_job: JobId,
-}
-
-footprint!(flat: ScheduleFailures);
+footprint!(flat: LostRuns);
 
 /// How the last attempts have ended.
 #[derive(Clone, Copy, Debug, Default)]
@@ -98,8 +85,8 @@ impl Outcomes {
         self.bits.count_ones()
     }
 
-    pub fn successes_in_a_row(self) -> u32 {
-        self.bits.trailing_zeros().min(self.attempts)
+    pub fn mostly_fail(self) -> bool {
+        2 * self.failed() > self.attempts
     }
 }
 
@@ -128,13 +115,16 @@ pub enum Presence {
 pub(crate) struct Overall {
     /// The last start of each worker.
     pub(super) starts: Map<Name, LastStart>,
-    /// The last failed job of each [`Activity`], until an operator cancels or deletes it.
-    pub(super) failed_jobs: BTreeSet<JobId>,
-    pub(super) schedules: Map<Name, ScheduleFailures>,
+    /// The last discarded job of each [`Activity`], until an operator deletes it.
+    pub(super) discarded: BTreeSet<JobId>,
+    /// The running jobs whose retry was submitted as a new job.
+    pub(super) continued: BTreeSet<JobId>,
+    /// `None` for a schedule whose last finished job has completed.
+    pub(super) schedules: Map<Name, Option<LostRuns>>,
 }
 
 footprint!(LastStart { queue }, fixed { at_ms, waited_ms, priority, presence });
-footprint!(Overall { starts, failed_jobs, schedules });
+footprint!(Overall { starts, discarded, continued, schedules });
 
 impl Overall {
     pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
@@ -156,19 +146,13 @@ impl Overall {
         self.starts.insert(worker.clone(), start);
     }
 
-    pub(super) fn attempt_ended(&mut self, job: &Job, now_ms: u64) {
+    pub(super) fn finished(&mut self, job: &Job, now_ms: u64) {
         let Some((name, _)) = job.options.scheduled() else { return };
-        let first = ScheduleFailures { first_ms: now_ms, attempts: 0, has_discarded: false, last_job: job.id };
         match job.state {
-            JobState::Completed => _ = self.schedules.insert(name.clone(), first),
-            JobState::Retryable | JobState::Discarded => {
-                let mut failures = self.schedules.or_insert_with(name.clone(), || first);
-                if failures.attempts == 0 {
-                    failures.first_ms = now_ms;
-                }
-                failures.attempts += 1;
-                failures.has_discarded |= job.state == JobState::Discarded;
-                failures.last_job = job.id;
+            JobState::Completed => _ = self.schedules.insert(name.clone(), None),
+            JobState::Discarded => {
+                let first_ms = self.schedules.get(name).copied().flatten().map_or(now_ms, |lost| lost.first_ms);
+                self.schedules.insert(name.clone(), Some(LostRuns { first_ms, last_job: job.id }));
             }
             _ => {}
         }
@@ -179,62 +163,49 @@ impl Overall {
 }
 
 impl Activity {
-    pub(super) fn completed(&mut self, job: JobId, worker: &Name, run_ms: u64) {
+    pub(super) fn started(&mut self, job: &Job, worker: &Name, now_ms: u64) {
+        let waited_ms = now_ms.saturating_sub(job.run_at_ms);
+        let last_work_ms = self.last_start.as_ref().map_or(0, |start| start.at_ms).max(self.last_end_ms);
+        if waited_ms.min(now_ms.saturating_sub(last_work_ms)) >= NEW_MS {
+            self.last_return_ms = now_ms;
+            self.last_absence_ms = waited_ms;
+        }
+        self.totals.started += 1;
+        self.last_start_needed_labels = job.options.needs().next().is_some();
+        self.last_start = Some(WorkerEvent { worker: worker.clone(), at_ms: now_ms });
+    }
+
+    pub(super) fn completed(&mut self, job: JobId, attempt: &WorkerEvent, now_ms: u64) {
         self.totals.completed += 1;
-        self.losses.completed(job, worker);
+        self.last_completion_ms = now_ms;
+        self.setbacks_in_a_row = 0;
+        self.losses.completed(job, &attempt.worker);
         self.outcomes.push(false);
-        self.has_completed_since_loss = true;
-        self.longest_run_ms = self.longest_run_ms.max(Some(run_ms));
+        self.longest_run_ms = self.longest_run_ms.max(Some(now_ms.saturating_sub(attempt.at_ms)));
     }
 
-    /// Without an attempt, the job has expired while it waited.
-    pub(super) fn failed(&mut self, job: &Job, attempt: Option<&WorkerEvent>, now_ms: u64, overall: &mut Overall) {
-        let mut first_ms = now_ms;
-        if let Some(before) = self.failures {
-            if !overall.failed_jobs.remove(&before.last_job) {
-                // An operator has dealt with the failures before this one.
-                self.outcomes = Outcomes::default();
-                self.losses = Losses::default();
-            } else if 4 * self.outcomes.failed() > self.outcomes.attempts() || self.outcomes.successes_in_a_row() == 0 {
-                // Occasional failures are no series: it would seem to have begun long ago.
-                first_ms = before.first_ms;
-            }
-        }
-        self.failures = Some(FailureSeries { first_ms, last_ms: now_ms, last_job: job.id });
-        overall.failed_jobs.insert(job.id);
-
-        let event = Series::of(job.id, attempt.map(|attempt| attempt.worker.clone()), self.totals.completed, now_ms);
-        if job.state == JobState::Discarded {
-            self.losses.discarded(event.clone());
-        }
-        let Some(attempt) = attempt else { return };
+    pub(super) fn failed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
+        let event = Series::of(job.id, Some(attempt.worker.clone()), self.totals.completed, now_ms);
         let mut since_claim = job.history.iter().rev().take_while(|event| event.what != HistoryKind::Claimed);
-        let is_lost = since_claim.any(|event| event.what == HistoryKind::LeaseExpired);
-        // The jobs that ran together count once: a dead machine is no fault of their handler.
-        if !is_lost || self.last_loss.as_ref().is_none_or(|loss| loss.at_ms <= attempt.at_ms) {
-            self.outcomes.push(true);
-            self.losses.failed(event);
+        if since_claim.any(|event| event.what == HistoryKind::LeaseExpired) {
+            // The jobs that ran together count once: a dead machine is no fault of their handler.
+            if self.losses.workers.as_ref().is_some_and(|lost| lost.last_ms > attempt.at_ms) {
+                return;
+            }
+            self.losses.lost_worker(event.clone());
         }
-        if is_lost {
-            self.lost(job, &attempt.worker, now_ms);
-        }
+        self.setbacks_in_a_row += 1;
+        self.outcomes.push(true);
+        self.losses.failed(event);
     }
 
-    fn lost(&mut self, job: &Job, worker: &Name, now_ms: u64) {
-        self.last_loss = Some(WorkerEvent { worker: worker.clone(), at_ms: now_ms });
-        self.has_completed_since_loss = false;
-        let in_a_row = job
-            .history
-            .iter()
-            .rev()
-            .take_while(|event| !matches!(event.what, HistoryKind::Failed | HistoryKind::TimedOut));
-        let mut poison = Poison { job: job.id, lost_attempts: 0, first_ms: now_ms, last_ms: now_ms };
-        for expiry in in_a_row.filter(|event| event.what == HistoryKind::LeaseExpired) {
-            poison.lost_attempts += 1;
-            poison.first_ms = expiry.at_ms;
+    pub(super) fn discarded(&mut self, job: &Job, tolerated_ppm: Option<u32>, now_ms: u64, overall: &mut Overall) {
+        if self.losses.last_discarded.is_some_and(|last| !overall.discarded.remove(&last)) {
+            // An operator has dealt with those before this one.
+            self.losses.forget_discards();
         }
-        if poison.lost_attempts >= POISON_FROM {
-            self.losses.poison = Some(poison);
-        }
+        overall.discarded.insert(job.id);
+        let event = Series::of(job.id, None, self.totals.completed, now_ms);
+        self.losses.discarded(event, job.discard_reason(), tolerated_ppm);
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     index::{
         ordering::Line,
         ready::{Lane, Route, oldest_ms},
+        setbacks::{FlowId, FlowSetbacks},
     },
     job::Job,
 };
@@ -47,6 +48,10 @@ impl<'a> Backlog<'a> {
         LaneId { route: self.route.into(), queue: self.queue.into() }
     }
 
+    pub fn flow(&self) -> FlowId {
+        FlowId { queue: self.queue.into(), handler: self.handler().into() }
+    }
+
     pub fn handler(&self) -> &'a str {
         self.route.split(' ').next().unwrap_or_default()
     }
@@ -57,8 +62,19 @@ impl<'a> Backlog<'a> {
 }
 
 impl Jobs {
-    pub fn backlog<'a>(&self, lane: &'a LaneId) -> Option<Backlog<'a>> {
-        Backlog::of(&lane.route, &lane.queue, self.ready.lane(&lane.route, &lane.queue)?)
+    /// The backlogs of a flow: one for each set of labels.
+    pub fn backlogs_of<'a>(&'a self, flow: &'a FlowId) -> impl Iterator<Item = Backlog<'a>> {
+        let routes = self.ready.routes_of_queue_from(&flow.queue, &flow.handler);
+        let backlogs = routes.filter_map(|route| Backlog::of(route, &flow.queue, self.ready.lane(route, &flow.queue)?));
+        backlogs.take_while(|backlog| backlog.handler() == flow.handler)
+    }
+
+    pub fn setbacks_of(&self, flow: &FlowId) -> Option<&FlowSetbacks> {
+        self.setbacks.of(flow)
+    }
+
+    pub fn flows_with_setbacks_after(&self, after: &FlowId) -> impl Iterator<Item = &FlowId> {
+        self.setbacks.flows_after(after)
     }
 
     /// The backlogs of the lanes after this one. There may be millions.

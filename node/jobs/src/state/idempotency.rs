@@ -79,6 +79,16 @@ fn user_max(bounds: &Bounds) -> usize {
     bounds.keys_max / 2
 }
 
+impl super::Jobs {
+    /// How many keys a user or the whole group has, and may have.
+    pub fn idempotency_keys(&self, user: Option<&str>) -> (u64, u64) {
+        match user {
+            Some(user) => (self.usage(user).of(Holding::IdempotencyKeys).count, user_max(&self.bounds) as u64),
+            None => (self.keys.table.len() as u64, self.bounds.keys_max as u64),
+        }
+    }
+}
+
 /// The keys that are kept.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IdempotencyKeys {

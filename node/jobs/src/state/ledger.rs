@@ -176,7 +176,7 @@ pub(crate) struct Ledger {
 footprint!(Ledger { shares, charges, accounts, uses, caller });
 
 /// See `ops/owner.rs`.
-pub(crate) fn user_of_worker(worker: &str) -> Option<&str> {
+pub fn user_of_worker(worker: &str) -> Option<&str> {
     worker.split_once('/').map(|(user, _)| user)
 }
 

@@ -18,6 +18,7 @@ footprint!(
         recents,
         schedules,
         begun,
+        setbacks,
         withdrawals,
         statistics,
         uniques,

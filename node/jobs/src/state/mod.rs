@@ -62,6 +62,7 @@ use crate::{
         ready::Ready,
         recent::{Recent, Recents},
         rotations::Rotations,
+        setbacks::Setbacks,
     },
     job::{FinishedJobs, Job},
     limits::Bounds,
@@ -96,6 +97,7 @@ pub struct Jobs {
     pub(crate) schedules: Schedules,
     /// Running and retryable jobs: lists find them among millions that wait.
     begun: BTreeSet<JobId>,
+    pub(crate) setbacks: Setbacks,
     pub(crate) withdrawals: Withdrawals,
     pub(crate) statistics: Statistics,
     pub(crate) uniques: Uniques,
@@ -145,6 +147,7 @@ impl Jobs {
             recents: Recents::default(),
             schedules: Schedules::default(),
             begun: BTreeSet::new(),
+            setbacks: Setbacks::default(),
             withdrawals: Withdrawals::default(),
             statistics: Statistics::default(),
             uniques: Uniques::default(),
@@ -169,6 +172,8 @@ impl Jobs {
     /// Changes a live job.
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
+        let due_since_ms = self.setbacks.due_since_ms(&job, at.now_ms);
+        self.setbacks.remove(&job);
         let attempt = job
             .lease
             .as_ref()
@@ -179,10 +184,22 @@ impl Jobs {
         if self.format.has(Feature::NotesOnDisk) {
             record.detach_long_notes();
         }
-        self.statistics.changed(&job, attempt.as_ref(), at);
+        self.setbacks.insert(&job, Some(due_since_ms));
+        self.statistics.changed(&job, attempt.as_ref(), &self.limited, at);
         let job = self.put(job, at);
         parents.into_iter().for_each(|parent| self.release_result(parent));
         job
+    }
+
+    /// A new job that is the retry of a running one has been due for as long as that one.
+    pub(crate) fn link_retry(&mut self, job: &Job, at: At) {
+        let Some(id) = job.options.retry_of() else { return };
+        let earlier = self.running(id).filter(|earlier| earlier.flow() == job.flow());
+        let due_since_ms = earlier.map(|earlier| self.setbacks.due_since_ms(earlier, at.now_ms));
+        if due_since_ms.is_some() {
+            self.statistics.overall.continued.insert(id);
+        }
+        self.setbacks.insert(job, due_since_ms);
     }
 
     /// Takes a live job out of all indexes.

@@ -15,7 +15,7 @@ use raftdeck_types::{
 use serde::{Deserialize, Serialize};
 
 use super::{Jobs, ledger::Holding, limit_sweep::SweepTable};
-use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN};
+use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN, WHOLE_PPM};
 
 /// Starts are counted in this many parts of a period, and forgotten by a tick for each. A start counts until the end of its
 /// part has left the period, so the limit holds for any period and is used to 95 % at least.
@@ -34,9 +34,12 @@ pub struct QueueLimits {
     pub rate_per_key: Option<Rate>,
     /// Jobs that wait: beyond them, submits are refused.
     pub waiting: Option<u32>,
-    /// How long a job may wait for a worker before that is a problem; 0 is no limit, and `None` the default. It changes no job.
+    /// How long a due job may stay unfinished before that is a problem; 0 is no limit, and `None` the default. It changes no job.
     #[serde(skip)]
     pub max_wait_ms: Option<u64>,
+    /// How many of a million jobs may be discarded before that is a problem; `None` is the default. It changes no job.
+    #[serde(skip)]
+    pub max_discarded_ppm: Option<u32>,
 }
 
 /// At most this many in any period of this length.
@@ -53,26 +56,44 @@ pub(crate) struct Starts {
     parts: Vec<(u64, u32)>,
 }
 
-/// The row of a queue. Without a maximum wait, it has the form of earlier releases.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The row of a queue. It ends after the last setting that is set, so without the newer ones it has the form of earlier releases.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct StoredLimits {
     limits: QueueLimits,
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "read_last")]
+    #[serde(deserialize_with = "read_last")]
     max_wait_ms: Option<u64>,
+    #[serde(deserialize_with = "read_last")]
+    max_discarded_ppm: Option<u32>,
+}
+
+impl Serialize for StoredLimits {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.max_discarded_ppm.is_some() {
+            (self.limits, self.max_wait_ms, self.max_discarded_ppm).serialize(serializer)
+        } else if self.max_wait_ms.is_some() {
+            (self.limits, self.max_wait_ms).serialize(serializer)
+        } else {
+            self.limits.serialize(serializer)
+        }
+    }
 }
 
 #[allow(clippy::unnecessary_wraps, reason = "serde requires this signature")]
-fn read_last<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+fn read_last<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(deserializer).unwrap_or_default())
 }
 
 impl StoredLimits {
     fn of(limits: QueueLimits) -> StoredLimits {
-        StoredLimits { limits: QueueLimits { max_wait_ms: None, ..limits }, max_wait_ms: limits.max_wait_ms }
+        StoredLimits {
+            limits: QueueLimits { max_wait_ms: None, max_discarded_ppm: None, ..limits },
+            max_wait_ms: limits.max_wait_ms,
+            max_discarded_ppm: limits.max_discarded_ppm,
+        }
     }
 
     pub(crate) fn limits(&self) -> QueueLimits {
-        QueueLimits { max_wait_ms: self.max_wait_ms, ..self.limits }
+        QueueLimits { max_wait_ms: self.max_wait_ms, max_discarded_ppm: self.max_discarded_ppm, ..self.limits }
     }
 }
 
@@ -125,7 +146,7 @@ pub(crate) struct Limited {
 footprint!(Limited { table, starts, sweeps, due, rooms, withheld }, fixed { withheld_total });
 
 impl QueueLimits {
-    pub(crate) fn validate(&self) -> Result<(), Invalid> {
+    pub fn validate(&self) -> Result<(), Invalid> {
         for (what, limit) in [
             (Subject::NumberOfRunningJobs, self.running),
             (Subject::NumberOfRunningJobsPerKey, self.running_per_key),
@@ -137,7 +158,7 @@ impl QueueLimits {
             between(Subject::NumberOfJobsOfRate, rate.jobs, 1, RATE_JOBS_MAX, "")?;
             between(Subject::PeriodOfRate, rate.period_ms, RATE_MS_MIN, RATE_MS_MAX, " ms")?;
         }
-        Ok(())
+        between(Subject::ShareOfDiscardedJobs, self.max_discarded_ppm.unwrap_or(0), 0, WHOLE_PPM, " per million")
     }
 }
 
@@ -303,6 +324,9 @@ impl Jobs {
     pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits) {
         let before = self.queue_limits(queue);
         self.limited.set(queue, limits);
+        if limits.max_discarded_ppm != before.max_discarded_ppm {
+            self.statistics.dismiss_queue(queue);
+        }
         self.begin_sweep(queue, before);
         self.refresh_room(queue);
     }

@@ -10,9 +10,14 @@ use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
 
 use super::{
     Jobs,
-    activity::{Activity, NEW_MS, Overall, ScheduleFailures, WorkerEvent},
+    activity::{Activity, LostRuns, Overall, WorkerEvent},
+    losses::Discards,
+    queue_limits::Limited,
 };
-use crate::job::{FinishedJobs, Job};
+use crate::{
+    index::setbacks::FlowId,
+    job::{FinishedJobs, Job},
+};
 
 /// The statistics are of the present minute and the one before.
 const MINUTE_MS: u64 = 60_000;
@@ -54,8 +59,8 @@ pub(crate) struct Statistics {
     swept: u64,
     /// When the first job was measured.
     begun_ms: Option<u64>,
-    /// How often jobs that may have failed were deleted on request.
-    pub(crate) deletions: u64,
+    /// How often an operator has deleted jobs that may have been discarded, or has changed what a queue tolerates.
+    dismissals: u64,
     pub(super) overall: Overall,
 }
 
@@ -107,7 +112,7 @@ impl Flow {
 
 impl Footprint for Statistics {
     fn heap_bytes(&self) -> u64 {
-        let Self { flows, count, swept: _, begun_ms: _, deletions: _, overall } = self;
+        let Self { flows, count, swept: _, begun_ms: _, dismissals: _, overall } = self;
         let trees = tree_bytes::<(Name, BTreeMap<Name, Box<Flow>>)>(flows.len())
             + flows.len() as u64 * tree_bytes::<(Name, Box<Flow>)>(count / flows.len().max(1));
         trees + (count * size_of::<Flow>()) as u64 + overall.heap_bytes()
@@ -116,64 +121,87 @@ impl Footprint for Statistics {
 
 impl Statistics {
     /// A live job changed. `attempt` is the start of the one that was running before.
-    pub(crate) fn changed(&mut self, job: &Job, attempt: Option<&WorkerEvent>, at: At) {
-        match (attempt, job.state) {
-            (None, JobState::Running) => {
-                let Some(lease) = &job.lease else { return };
-                self.overall.started(&lease.worker, job, at.now_ms);
-                let Some((flow, _)) = self.flow(job, at) else { return };
-                flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.run_at_ms));
-                flow.activity.totals.started += 1;
-                if at.now_ms.saturating_sub(job.run_at_ms) >= NEW_MS {
-                    flow.activity.last_late_start_ms = at.now_ms;
-                }
-                flow.activity.last_start_needed_labels = job.options.needs().next().is_some();
-                flow.activity.last_start = Some(WorkerEvent { worker: lease.worker.clone(), at_ms: at.now_ms });
-            }
-            (None, JobState::Cancelled) => self.dismiss(job.id),
-            (None, JobState::Discarded) => {
-                self.overall.attempt_ended(job, at.now_ms);
-                let Some((flow, overall)) = self.flow(job, at) else { return };
-                flow.at(at.now_ms);
-                flow.activity.failed(job, None, at.now_ms, overall);
-            }
-            (None, _) | (Some(_), JobState::Running | JobState::Available | JobState::Scheduled) => {}
-            (Some(attempt), state) => {
-                self.overall.attempt_ended(job, at.now_ms);
-                let Some((flow, overall)) = self.flow(job, at) else { return };
-                let run_ms = at.now_ms.saturating_sub(attempt.at_ms);
-                flow.activity.last_end_ms = at.now_ms;
-                flow.activity.totals.ended += 1;
-                flow.activity.totals.run_ms = flow.activity.totals.run_ms.saturating_add(run_ms);
-                match state {
-                    JobState::Completed => flow.activity.completed(job.id, &attempt.worker, run_ms),
-                    JobState::Cancelled => {}
-                    _ => flow.activity.failed(job, Some(attempt), at.now_ms, overall),
-                }
-                let minute = flow.at(at.now_ms);
-                minute.run.add(run_ms);
-                if state == JobState::Completed { minute.completed += 1 } else { minute.failed += 1 }
-            }
+    pub(crate) fn changed(&mut self, job: &Job, attempt: Option<&WorkerEvent>, limits: &Limited, at: At) {
+        match (attempt, &job.lease) {
+            (None, Some(lease)) => self.started(job, &lease.worker, at),
+            (Some(attempt), None) => self.ended(job, attempt, at),
+            _ => {}
+        }
+        if job.state.is_final() {
+            self.overall.finished(job, at.now_ms);
+        }
+        if job.state == JobState::Cancelled
+            && let Some(flow) = self.flows.get_mut(&job.queue).and_then(|flows| flows.get_mut(&job.handler))
+        {
+            // An operator has given up the job that ends its workers.
+            flow.activity.losses.workers.take_if(|lost| lost.last_job == job.id);
+        }
+        if job.state == JobState::Discarded
+            && let Some((flow, overall)) = self.flow(job, at)
+        {
+            let tolerated_ppm = limits.of(&job.queue).and_then(|limits| limits.max_discarded_ppm);
+            flow.at(at.now_ms);
+            flow.activity.discarded(job, tolerated_ppm, at.now_ms, overall);
         }
     }
 
-    /// A job was cancelled or deleted, so its failure needs no more attention.
+    fn started(&mut self, job: &Job, worker: &Name, at: At) {
+        self.overall.started(worker, job, at.now_ms);
+        let Some((flow, _)) = self.flow(job, at) else { return };
+        flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.run_at_ms));
+        flow.activity.started(job, worker, at.now_ms);
+    }
+
+    fn ended(&mut self, job: &Job, attempt: &WorkerEvent, at: At) {
+        let is_continued = self.overall.continued.remove(&job.id);
+        let Some((flow, _)) = self.flow(job, at) else { return };
+        let activity = &mut flow.activity;
+        let is_done = job.state == JobState::Completed && !is_continued;
+        match job.state {
+            // An attempt that was given back or snoozed is in no rate.
+            JobState::Available => return,
+            JobState::Scheduled => {
+                activity.setbacks_in_a_row += 1;
+                return;
+            }
+            JobState::Cancelled => {}
+            _ if is_done => activity.completed(job.id, attempt, at.now_ms),
+            _ => activity.failed(job, attempt, at.now_ms),
+        }
+        let run_ms = at.now_ms.saturating_sub(attempt.at_ms);
+        activity.last_end_ms = at.now_ms;
+        activity.totals.ended += 1;
+        activity.totals.run_ms = activity.totals.run_ms.saturating_add(run_ms);
+        let minute = flow.at(at.now_ms);
+        minute.run.add(run_ms);
+        if is_done { minute.completed += 1 } else { minute.failed += 1 }
+    }
+
+    /// A job was deleted, so its loss needs no more attention.
     pub(crate) fn dismiss(&mut self, job: JobId) {
-        self.overall.failed_jobs.remove(&job);
+        self.dismissals += 1;
+        self.overall.discarded.remove(&job);
     }
 
     /// As [`Statistics::dismiss`], for a set of finished jobs.
-    pub(crate) fn dismiss_all(&mut self, deleted: &FinishedJobs, is_live: impl Fn(JobId) -> bool) {
+    pub(crate) fn dismiss_all(&mut self, deleted: &FinishedJobs) {
         if deleted.state.is_some_and(|state| state != JobState::Discarded) {
             return;
         }
-        self.deletions += 1;
-        let queues = self.flows.iter().filter(|(queue, _)| deleted.queue.as_ref().is_none_or(|only| only == *queue));
-        for failures in queues.flat_map(|(_, flows)| flows.values()).filter_map(|flow| flow.activity.failures) {
-            if failures.last_ms < deleted.before_ms && !is_live(failures.last_job) {
-                self.overall.failed_jobs.remove(&failures.last_job);
+        self.dismissals += 1;
+        let queues =
+            self.flows.iter_mut().filter(|(queue, _)| deleted.queue.as_ref().is_none_or(|only| only == *queue));
+        for flow in queues.flat_map(|(_, flows)| flows.values_mut()) {
+            let losses = &mut flow.activity.losses;
+            if losses.discards().all(|discards| discards.series.last_ms < deleted.before_ms) {
+                losses.forget_discards();
             }
         }
+    }
+
+    /// A queue tolerates another share of discards from now on.
+    pub(crate) fn dismiss_queue(&mut self, queue: &Name) {
+        self.dismiss_all(&FinishedJobs { queue: Some(queue.clone()), state: None, before_ms: u64::MAX });
     }
 
     /// The flow of a queue and handler; `None` if too many others are measured.
@@ -201,8 +229,8 @@ impl Statistics {
         self.swept = minute;
         self.flows.retain(|_, handlers| {
             let ended = handlers.extract_if(.., |_, flow| flow.has_ended(now_ms));
-            for failures in ended.filter_map(|(_, flow)| flow.activity.failures) {
-                self.overall.failed_jobs.remove(&failures.last_job);
+            for job in ended.filter_map(|(_, flow)| flow.activity.losses.last_discarded) {
+                self.overall.discarded.remove(&job);
             }
             !handlers.is_empty()
         });
@@ -223,30 +251,34 @@ impl Jobs {
             .is_some_and(|flows| flows.values().any(|flow| flow.activity.totals.started > 0))
     }
 
-    /// A number that changes when jobs are purged.
-    pub fn deletions(&self) -> u64 {
-        self.statistics.deletions
+    /// A number that changes when jobs are purged, or a queue tolerates another share of discards.
+    pub fn dismissals(&self) -> u64 {
+        self.statistics.dismissals
     }
 
-    /// Each queue and handler whose last failed job was neither cancelled nor deleted.
-    pub fn activities_with_failures(&self) -> impl Iterator<Item = (&str, &str, &Activity)> {
-        let all = self.statistics.flows.iter().flat_map(|(queue, flows)| {
-            flows.iter().map(move |(handler, flow)| (queue.as_str(), handler.as_str(), &flow.activity))
-        });
-        let failed_jobs = &self.statistics.overall.failed_jobs;
-        all.filter(move |(.., activity)| {
-            activity.failures.is_some_and(|failures| failed_jobs.contains(&failures.last_job))
+    pub fn activities(&self) -> impl Iterator<Item = (FlowId, &Activity)> {
+        self.statistics.flows.iter().flat_map(|(queue, flows)| {
+            flows
+                .iter()
+                .map(|(handler, flow)| (FlowId { queue: queue.clone(), handler: handler.clone() }, &flow.activity))
         })
     }
 
-    /// Whether the last attempt of a schedule is known to have completed.
+    /// The discards of a flow, unless an operator has deleted the last of them.
+    pub fn discards<'a>(&self, activity: &'a Activity) -> Vec<&'a Discards> {
+        let is_kept =
+            activity.losses.last_discarded.is_some_and(|job| self.statistics.overall.discarded.contains(&job));
+        if is_kept { activity.losses.discards().collect() } else { Vec::new() }
+    }
+
+    /// Whether the last finished job of a schedule is known to have completed.
     pub fn has_schedule_completed(&self, name: &str) -> bool {
-        self.statistics.overall.schedules.get(name).is_some_and(|failures| failures.attempts == 0)
+        self.statistics.overall.schedules.get(name).is_some_and(Option::is_none)
     }
 
     /// By schedule. Some of these may have been removed since.
-    pub fn schedule_failures(&self) -> impl Iterator<Item = (&str, &ScheduleFailures)> {
-        self.statistics.overall.schedules.iter().map(|(name, failures)| (name.as_str(), failures))
+    pub fn lost_runs(&self) -> impl Iterator<Item = (&str, LostRuns)> {
+        self.statistics.overall.schedules.iter().filter_map(|(name, lost)| Some((name.as_str(), (*lost)?)))
     }
 
     /// What happened to the jobs of a queue in this minute and the one before, by handler. At most `limit` handlers.

@@ -209,6 +209,7 @@ fn queue_limits() -> impl Strategy<Value = QueueLimits> {
     (number(), rate(), number(), rate(), option::weighted(0.2, 3..9_u32)).prop_map(
         |(running, rate, running_per_key, rate_per_key, waiting)| QueueLimits {
             max_wait_ms: running.map(u64::from),
+            max_discarded_ppm: running_per_key,
             running,
             rate,
             running_per_key,
@@ -239,6 +240,7 @@ fn options() -> impl Strategy<Value = Vec<JobOption>> {
         option::weighted(0.3, unique.boxed()),
         option::weighted(0.4, waits.boxed()),
         option::weighted(0.3, Just(JobOption::Batch("b".into())).boxed()),
+        option::weighted(0.2, (1..9_u64).prop_map(|job| JobOption::RetryOf(JobId(job))).boxed()),
         option::weighted(0.3, Just(JobOption::Needs("gpu".into())).boxed()),
         option::weighted(0.2, (1..3000_u64).prop_map(|after_ms| JobOption::Expires { after_ms }).boxed()),
     ];

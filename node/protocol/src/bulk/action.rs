@@ -46,7 +46,8 @@ impl<H: Host> Action<H> {
         loop {
             self.caller.check_current()?;
             match ask(host, group, Some(&self.caller), request, ATTEMPT_TIMEOUT).await {
-                Err(PeerError::NotDone(_) | PeerError::NoRoom(_) | PeerError::Unknown(_)) if host.now() < deadline => {}
+                Err(PeerError::Retryable(_) | PeerError::NoRoom(_) | PeerError::Unknown(_))
+                    if host.now() < deadline => {}
                 outcome => return outcome,
             }
             host.sleep(PAUSE).await;

@@ -7,7 +7,7 @@ use raftdeck_jobs::{
     BulkChange, BulkStep, Cancel, CancelOutcome, ChangeJob, Delete, HistoryKind, Job, JobId, JobState, Op, Reply,
     RetryRefusal, Selection,
 };
-use raftdeck_machine::Feature;
+use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_replica::{group::Replica, scheduler::Proposal};
 use raftdeck_shared::client::BulkAction;
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,7 @@ pub struct Begin;
 
 impl PeerRequest for Begin {
     const KIND: Kind = Kind::BulkStart;
+    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Start;
 
@@ -122,6 +123,7 @@ impl Collector for Selector {
 /// Selects the next jobs. It selects none while the state database has enough to write: that sets the pace of the action.
 impl PeerRequest for Select {
     const KIND: Kind = Kind::Select;
+    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Selected;
 
@@ -169,6 +171,7 @@ impl PeerRequest for Select {
 /// Changes or deletes the selected jobs. Returns `None` if the selection is outdated.
 impl PeerRequest for BulkStep {
     const KIND: Kind = Kind::BulkStep;
+    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Option<Stepped>;
 
@@ -227,6 +230,7 @@ pub struct RetrySelected {
 
 impl PeerRequest for RetrySelected {
     const KIND: Kind = Kind::RetrySelected;
+    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Retried;
 

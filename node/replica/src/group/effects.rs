@@ -1,6 +1,7 @@
 //! What a replica wants done: writes, messages, and answers to requests.
 
 use raftdeck_jobs::{JobEvent, Limit};
+use raftdeck_placement::NoMajority;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observed, SnapshotTask, Term, Write};
 use raftdeck_shared::wire::{DiskSpace, StoredRecord};
 use thiserror::Error;
@@ -24,6 +25,9 @@ pub enum Refused {
     /// Another node may lead by now.
     #[error("the leader has lost contact with the majority")]
     NoMajority,
+    /// A change of members could not commit.
+    #[error("the change would leave {}", .0.describe(|node| node.to_string()))]
+    LosesQuorum(NoMajority),
     #[error("more than {limit_bytes} bytes of entries are waiting to be committed")]
     Overloaded { limit_bytes: usize },
     /// The disks of these nodes are low on space, and the operation would add data.

@@ -7,6 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::{NodeId, Raft};
 
+/// Whether the nodes of a group read a format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    All,
+    /// This node has not said that it does. It may be down, and run any release.
+    Unconfirmed(NodeId),
+    /// This member has said that it does not.
+    Older(NodeId),
+}
+
+impl Support {
+    #[must_use]
+    pub fn is_all(self) -> bool {
+        self == Support::All
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Formats {
     /// The newest format that each peer reads, as of its last connection.
@@ -20,20 +37,27 @@ impl Formats {
         self.reads.insert(peer, format);
     }
 
-    /// Whether a peer has said that it reads a format.
-    pub(super) fn is_read_by(&self, peer: NodeId, format: LogFormat) -> bool {
-        self.reads.get(&peer).is_some_and(|reads| *reads >= format)
+    pub(super) fn of_peer(&self, peer: NodeId) -> Option<LogFormat> {
+        self.reads.get(&peer).copied()
     }
 
-    /// A member that is known not to read a format.
-    pub(super) fn older_member(&self, raft: &Raft, format: LogFormat) -> Option<NodeId> {
-        let mut older = self.reads.iter().filter(|(_, reads)| **reads < format).map(|(node, _)| *node);
-        older.find(|node| raft.membership().contains(*node))
-    }
-
-    /// A node that has not said that it reads a format.
-    pub(super) fn unconfirmed(&self, raft: &Raft, format: LogFormat) -> Option<NodeId> {
-        let mut nodes = raft.membership().members().into_iter().chain(self.nodes.iter().copied());
-        nodes.find(|node| *node != raft.id() && !self.is_read_by(*node, format))
+    /// Whether the nodes read the format `wanted`, in a group whose log has `reached` a format.
+    pub(super) fn support(&self, raft: &Raft, reached: LogFormat, wanted: LogFormat) -> Support {
+        let membership = raft.membership();
+        for (&peer, &format) in &self.reads {
+            if format < wanted && membership.contains(peer) {
+                return Support::Older(peer);
+            }
+        }
+        // A log reaches a format only after all nodes have confirmed it, so those that are silent now read it too.
+        if reached >= wanted {
+            return Support::All;
+        }
+        for node in membership.members().into_iter().chain(self.nodes.iter().copied()) {
+            if node != raft.id() && self.of_peer(node).is_none_or(|format| format < wanted) {
+                return Support::Unconfirmed(node);
+            }
+        }
+        Support::All
     }
 }

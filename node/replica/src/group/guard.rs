@@ -55,9 +55,12 @@ impl Guard {
         if !op.adds_to_celery() {
             return None;
         }
+        keys.celery_refusal(op, self.celery_quota(memory_bytes)).map(Full::CeleryQuota)
+    }
+
+    pub(super) fn celery_quota(&self, memory_bytes: u64) -> CeleryUse {
         let part = |whole: u64| whole / 100 * self.celery_percent;
-        let quota = CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(memory_bytes) };
-        keys.celery_refusal(op, quota).map(Full::CeleryQuota)
+        CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(memory_bytes) }
     }
 
     /// A job with a mistyped handler would wait forever.

@@ -42,8 +42,10 @@ pub enum Input {
     Read(Ticket),
     /// Transfer leadership.
     Transfer(Ticket, NodeId),
-    /// Change the membership.
+    /// Change the membership, whichever voters respond.
     Change(Ticket, Change),
+    /// Change the membership if enough voters respond to commit that.
+    GuardedChange(Ticket, Change, ChangeMode),
     /// The state database has everything up to here.
     StatePersisted(Index),
     /// Compact the log as far as possible.
@@ -84,6 +86,13 @@ pub enum Change {
     Voters(Vec<NodeId>),
     /// This is to be the membership.
     To(Box<Membership>),
+}
+
+/// What follows when a guarded change has passed its check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeMode {
+    Apply,
+    DryRun,
 }
 
 /// A request that has no answer yet.

@@ -125,6 +125,11 @@ impl Changes {
     }
 }
 
+/// The membership that [`Changes::begin`] would append now.
+pub(super) fn plan(raft: &Raft, change: Change) -> Result<Membership, Refused> {
+    raft.plan_membership(next_membership(raft, change)?).map_err(change_refused)
+}
+
 /// The membership that a change leads to.
 fn next_membership(raft: &Raft, change: Change) -> Result<Membership, Refused> {
     if raft.role() != RoleKind::Leader {

@@ -19,6 +19,7 @@ mod memory;
 mod outage;
 pub mod placement;
 pub mod progress;
+mod quorum_guard;
 mod reads;
 pub mod recovery;
 mod replica;
@@ -42,8 +43,9 @@ pub type Outcome<R = raftdeck_jobs::Reply> = effects::Outcome<R>;
 pub use self::{
     compaction::{LogCompaction, LogHold},
     effects::{Details, Effects, Event, Full, Refused, low_disks},
+    formats::Support,
     guard::Guard,
-    input::{Change, Input, Ticket},
+    input::{Change, ChangeMode, Input, Ticket},
     memory::MemoryUse,
     replica::{Prediction, Replica},
     state::{Op, Reply, State},

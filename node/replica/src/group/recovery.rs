@@ -14,7 +14,7 @@ use raftdeck_shared::cluster::ClusterSettings;
 use raftdeck_shared::identity::Role;
 use raftdeck_types::ordered::Collect as _;
 
-use super::{Command, Machine, Refused, Replica};
+use super::{Command, Machine, Refused, Replica, Support};
 
 /// Terms that are left out, because the lost replicas may have had elections without this one.
 const SKIPPED_TERMS: u64 = 1_000;
@@ -56,7 +56,7 @@ impl Order {
         let (raft, &Recovery { group, generation, .. }) = (replica.raft(), &self.recovery);
         let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
         self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
-        if let Some(node) = replica.older_member(Feature::Origin.since()) {
+        if let Support::Older(node) = replica.support(Feature::Origin) {
             return Err(Refused::OlderRelease(node));
         }
         match self.source {

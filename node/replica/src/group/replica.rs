@@ -36,7 +36,7 @@ use super::{
     comparison::Comparison,
     disk_space::DiskSpaces,
     effects::{Applied, Details, Effects, Event, Refused},
-    formats::Formats,
+    formats::{Formats, Support},
     input::{Input, Ticket, Waiting},
     log_time::LogTime,
     long_poll::LongPolls,
@@ -44,6 +44,7 @@ use super::{
     memory::{MemoryLimits, MemoryUse, OVERHEAD_SHARE},
     outage::Outage,
     progress::StallDetector,
+    quorum_guard::QuorumGuard,
     reads::Reads,
 };
 
@@ -102,6 +103,7 @@ pub struct Replica {
     progress: StallDetector,
     reads: Reads,
     changes: membership::Changes,
+    quorum_guard: QuorumGuard,
     long_polls: LongPolls,
     arrivals: sharing::Arrivals,
     compaction: LogCompaction,
@@ -111,7 +113,7 @@ pub struct Replica {
     memory_limits: MemoryLimits,
     guard: Guard,
     /// See [`Replica::set_agreement`].
-    agreement: Option<Op>,
+    agreement: Vec<Op>,
 }
 
 impl Replica {
@@ -151,6 +153,7 @@ impl Replica {
             progress: StallDetector::new(election_ticks),
             reads: Reads::default(),
             changes: membership::Changes::default(),
+            quorum_guard: QuorumGuard::default(),
             long_polls: LongPolls::default(),
             arrivals: sharing::Arrivals::default(),
             compaction,
@@ -159,7 +162,7 @@ impl Replica {
             formats: Formats::default(),
             memory_limits: MemoryLimits::default(),
             guard: Guard::default(),
-            agreement: None,
+            agreement: Vec::new(),
         }
     }
 
@@ -171,10 +174,10 @@ impl Replica {
         self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
     }
 
-    /// Whether a peer has said that it knows a feature.
+    /// The newest format that a peer has said it reads. It is the oldest format until the peer connects.
     #[must_use]
-    pub fn is_known_to(&self, peer: NodeId, feature: Feature) -> bool {
-        self.formats.is_read_by(peer, feature.since())
+    pub fn format_of(&self, peer: NodeId) -> LogFormat {
+        self.formats.of_peer(peer).unwrap_or_default()
     }
 
     #[must_use]
@@ -216,10 +219,19 @@ impl Replica {
         limit.saturating_sub(self.machine.service().memory_bytes() + self.overhead_bytes(limit))
     }
 
-    /// A member that is known not to read entries of this format.
+    /// Whether all nodes read entries with a feature.
     #[must_use]
-    pub fn older_member(&self, format: LogFormat) -> Option<NodeId> {
-        self.formats.older_member(&self.raft, format)
+    pub fn support(&self, feature: Feature) -> Support {
+        self.support_of_format(feature.since())
+    }
+
+    fn support_of_format(&self, format: LogFormat) -> Support {
+        let mut reached = self.machine.format();
+        // No entry announces format 4, but a recorded origin proves it.
+        if self.raft.origin().is_recorded() {
+            reached = reached.max(Feature::Origin.since());
+        }
+        self.formats.support(&self.raft, reached, format)
     }
 
     /// Handles inputs and returns what to do for all of them together.
@@ -287,6 +299,12 @@ impl Replica {
                     let waiting = Waiting { ticket, since_tick: self.ticks };
                     self.changes.begin(&mut self.raft, waiting, change, &mut effects.answers);
                 }
+                Input::GuardedChange(ticket, change, mode) => {
+                    let waiting = Waiting { ticket, since_tick: self.ticks };
+                    if let Err(refused) = self.quorum_guard.hold(&mut self.raft, waiting, change, mode, now_ms) {
+                        effects.answers.push((ticket, Err(refused)));
+                    }
+                }
                 Input::StatePersisted(index) => {
                     let free_bytes = self.free_bytes();
                     self.compaction.state_persisted(&mut self.raft, index, free_bytes);
@@ -321,6 +339,7 @@ impl Replica {
                 }
             }
         }
+        self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);
         self.share_jobs(&mut proposals, now_ms);
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
         let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
@@ -576,6 +595,22 @@ impl Replica {
         self.next_write_bytes() > self.compaction.behind_bytes
     }
 
+    /// Whether more committed entries wait for the state database than one further write can take.
+    #[must_use]
+    pub fn has_apply_backlog(&self) -> bool {
+        if !self.is_state_behind() {
+            return false;
+        }
+        let mut waiting_bytes = 0;
+        for entry in &self.unapplied {
+            if waiting_bytes > 2 * self.compaction.behind_bytes {
+                return true;
+            }
+            waiting_bytes += entry.weight_bytes();
+        }
+        false
+    }
+
     /// Whether a bulk action may take its next step. It stays well below the size at which backpressure would hold the requests of others.
     #[must_use]
     pub fn has_room_for_bulk_step(&self) -> bool {
@@ -647,7 +682,11 @@ impl Replica {
     /// How many requests have no answer yet.
     #[must_use]
     pub fn unanswered(&self) -> usize {
-        self.calls_in_log() + self.long_polls.count() + self.reads.unanswered() + self.changes.unanswered()
+        self.calls_in_log()
+            + self.long_polls.count()
+            + self.reads.unanswered()
+            + self.changes.unanswered()
+            + self.quorum_guard.unanswered()
     }
 
     /// Takes the changes that the state database does not have yet, and where a log that continues from them begins.

@@ -65,7 +65,12 @@ impl Op {
     /// The leader adds such an operation to the first one of a client.
     pub fn is_added_by_leader(&self) -> bool {
         match self {
-            Self::Placement(op) => matches!(**op, raftdeck_placement::Op::Found(_) | raftdeck_placement::Op::Agree(_)),
+            Self::Placement(op) => matches!(
+                **op,
+                raftdeck_placement::Op::Found(_)
+                    | raftdeck_placement::Op::Agree(_)
+                    | raftdeck_placement::Op::RecordFiles(_)
+            ),
             Self::Upgrade(_) => true,
             Self::Jobs(_) | Self::Keys(_) | Self::Users(_) | Self::Record(_) => false,
         }

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use raftdeck_jobs::{Claim, NewJob, Op, Reply, Submit};
-use raftdeck_machine::SessionCall;
+use raftdeck_machine::{Feature, LogFormat, SessionCall};
 use raftdeck_raft::{
     Body, Config, Entry, EntryKind, Envelope, GroupId, HardState, Index, Membership, NodeId, Restart, RoleKind,
     StorageId, Term, WriteSeq,
 };
 use raftdeck_shared::wire::DiskSpace;
 
-use super::{Call, Effects, Input, LogCompaction, LogHold, Machine, Prediction, Refused, Replica, Ticket};
+use super::{Call, Effects, Input, LogCompaction, LogHold, Machine, Prediction, Refused, Replica, Support, Ticket};
 
 fn submit(handler: &str) -> Call {
     Call::of(Op::Submit(Submit::of(vec![NewJob { handler: handler.into(), ..NewJob::default() }])))
@@ -382,4 +382,20 @@ fn the_less_disk_space_is_free_the_more_operations_are_refused() {
     assert_eq!(accepted(99), [false, true, true]);
     assert_eq!(accepted(49), [false, false, true]);
     assert_eq!(accepted(0), [false, false, true]);
+}
+
+#[test]
+fn a_feature_is_supported_once_every_member_has_said_so() {
+    let mut nodes = Nodes::default();
+    nodes.start(&[], 0);
+    let replica = &mut nodes.up[0];
+    assert_eq!(replica.support(Feature::MaxWait), Support::Unconfirmed(NodeId(2)));
+    replica.peer_reads(NodeId(3), Feature::Audit.since());
+    assert_eq!(replica.support(Feature::MaxWait), Support::Older(NodeId(3)));
+    replica.peer_reads(NodeId(2), LogFormat::NEWEST);
+    assert_eq!(replica.support(Feature::Audit), Support::All);
+    replica.peer_reads(NodeId(3), LogFormat::NEWEST);
+    let no_member = NodeId(9);
+    replica.peer_reads(no_member, LogFormat::default());
+    assert_eq!(replica.support(Feature::MaxWait), Support::All);
 }

@@ -106,6 +106,7 @@ impl Admission {
                 Control::Read => Input::Read(ticket),
                 Control::Transfer(target) => Input::Transfer(ticket, target),
                 Control::Change(change) => Input::Change(ticket, change),
+                Control::GuardedChange(change, mode) => Input::GuardedChange(ticket, change, mode),
                 Control::Compact => Input::Compact(ticket),
             });
         }

@@ -114,7 +114,7 @@ impl Context {
 
     /// Sends a message, unless the peer runs a release that does not know it.
     pub(super) fn send(&mut self, to: NodeId, message: &Message) {
-        if !self.replica.is_known_to(to, Feature::Repair) {
+        if !self.replica.format_of(to).has(Feature::Repair) {
             return;
         }
         let raft = self.replica.raft();

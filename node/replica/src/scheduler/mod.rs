@@ -322,7 +322,7 @@ impl Scheduler {
         let raft = self.cx.raft();
         raft.lacks_state()
             && raft.leader() == Some(peer)
-            && !self.cx.replica.is_known_to(peer, Feature::LoggedRetention)
+            && !self.cx.replica.format_of(peer).has(Feature::LoggedRetention)
     }
 
     fn set_node_memory(&mut self, node: NodeId, bytes: u64) {

@@ -8,7 +8,7 @@ use raftdeck_placement::Lineage;
 use raftdeck_raft::{Index, NodeId};
 
 use crate::{
-    group::{Applied, Call, Change, Op, Refused, Reply, recovery::Order},
+    group::{Applied, Call, Change, ChangeMode, Op, Refused, Reply, recovery::Order},
     storage::{Record, recovery::Kept, sealed::Sealed},
 };
 
@@ -78,8 +78,10 @@ pub enum Control {
     Read,
     /// Transfer leadership to this node.
     Transfer(NodeId),
-    /// Change the membership.
+    /// Change the membership, whichever voters respond.
     Change(Change),
+    /// Change the membership if enough voters respond to commit that.
+    GuardedChange(Change, ChangeMode),
     /// Compact the log as far as possible.
     Compact,
 }

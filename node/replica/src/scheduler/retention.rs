@@ -29,6 +29,7 @@ pub(super) struct Retention {
 struct Basis {
     format: LogFormat,
     may_agree: bool,
+    may_record_files: bool,
     membership: Index,
 }
 
@@ -58,15 +59,23 @@ impl Retention {
             format: cx.replica.machine().format(),
             may_agree: cx.settings.group == GroupId::FIRST
                 && cx.leads_with_all_entries()
-                && cx.replica.can_write(Feature::LoggedRetention),
+                && cx.replica.support(Feature::LoggedRetention).is_all(),
+            may_record_files: cx.replica.support(Feature::RecordedFiles).is_all(),
             membership: cx.raft().log().membership_index(),
         };
         if self.basis.replace(basis) == Some(basis) && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms) {
             return false;
         }
-        let agreed = if basis.may_agree { config.agreement(cx.raft().id(), cx.raft().membership()) } else { None };
-        self.agree_again_ms = agreed.is_some().then_some(cx.now_ms + REPEAT_AFTER_MS);
-        cx.replica.set_agreement(agreed.map(|settings| settings.to_toml()));
+        let mut ops = Vec::new();
+        if basis.may_agree {
+            let agreement = config.agreement(cx.raft().id(), cx.raft().membership());
+            ops.extend(agreement.settings.map(|settings| raftdeck_placement::Op::Agree(settings.to_toml())));
+            if basis.may_record_files {
+                ops.extend(agreement.files.map(raftdeck_placement::Op::RecordFiles));
+            }
+        }
+        self.agree_again_ms = (!ops.is_empty()).then_some(cx.now_ms + REPEAT_AFTER_MS);
+        cx.replica.set_agreement(ops);
 
         let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention(basis.format)));
         before != cx.retention_rules

@@ -111,6 +111,9 @@ impl Scheduler {
             Some("its disk is almost full")
         } else if self.handover.distance.is_distant() {
             Some("its links to a majority are slow")
+        } else if !self.cx.leads() && self.cx.replica.has_apply_backlog() {
+            // As a leader, it would answer nothing until it has caught up. One that leads already limits its backlog by backpressure.
+            Some("its state database is far behind its log")
         } else {
             None
         }

@@ -1,7 +1,7 @@
 //! What a user can make grow, and the tables that grow with it.
 
 use raftdeck_access::{
-    Grant, Role,
+    Certificate, CertificateKind, Grant, Role,
     audit::{Note, Trail},
 };
 use raftdeck_jobs::{limits::STEP_MOVES_MAX, *};
@@ -26,6 +26,7 @@ pub(crate) const BOUNDED_TABLES: &[&str] = &[
     "audit_ends",
     "cluster_config",
     "agreed_settings",
+    "recorded_files",
     "finished_numbers",
     "key_lease_pauses",
     "key_numbers",
@@ -93,6 +94,7 @@ pub(crate) const DIMENSIONS: &[Dimension] = &[
             "audit_routine",
             "audit_access",
             "audit_teams",
+            "user_certificates",
             "user_grants",
             "users",
             "shares",
@@ -299,6 +301,9 @@ fn users(log: &mut Log, size: usize) {
             share: Share { memory_bytes: Some(1 << 20), jobs: Some(5) },
         }));
         log.call(group::Call::of(Op::Submit(Submit::of(vec![job()]))).by(&user));
+        let kind = CertificateKind::Client { role: Role::Worker, issuer: 1 };
+        let change = raftdeck_access::Change::RecordCertificate(Certificate { kind, expires_ms: u64::MAX });
+        log.call(group::Call::of(group::Op::Users(Box::new(raftdeck_access::Op { user: user.clone(), change }))));
         let grant =
             Grant { queues: [user.clone()].into(), key_prefixes: [user.to_string()].into(), ..Grant::of(Role::Worker) };
         let op =

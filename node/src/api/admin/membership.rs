@@ -7,15 +7,16 @@ use raftdeck_placement::State;
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
 use raftdeck_replica::{
     codec::membership::address_bytes,
-    group::{Change, Refused, Replica},
+    group::{Change, ChangeMode, Refused, Replica},
     status::snapshot_progress,
 };
 use raftdeck_shared::{
     cluster::check_name,
-    wire::{self, MemberRole},
+    wire::{self, MemberRole, check_member_change_request::Change as Asked},
 };
 use tonic::Status;
 
+use super::succession;
 use crate::{
     api::{
         call::{CHANGE_MAX, READ_MAX, with_timeout},
@@ -38,6 +39,11 @@ pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply,
 
 /// Adds a member.
 pub(super) async fn add(context: &NodeContext, request: wire::AddMemberRequest) -> Result<wire::ChangeReply, Status> {
+    change(context, Control::GuardedChange(addition(context, request)?, ChangeMode::Apply)).await
+}
+
+/// Validates the request to add a member.
+fn addition(context: &NodeContext, request: wire::AddMemberRequest) -> Result<Change, Status> {
     let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request;
     if node == 0 {
         return Err(Status::invalid_argument("node id 0: ids start at 1"));
@@ -61,7 +67,7 @@ pub(super) async fn add(context: &NodeContext, request: wire::AddMemberRequest) 
     let address = address_bytes(&member);
     // With several groups, the controller decides which nodes vote.
     let promote = !learner_only && context.handles.len() == 1;
-    change(context, Change::Add { node: NodeId(node), address, promote }).await
+    Ok(Change::Add { node: NodeId(node), address, promote })
 }
 
 /// Removes a member.
@@ -73,11 +79,48 @@ pub(super) async fn remove(
     if context.handles.len() > 1 && context.group == GroupId::FIRST {
         with_timeout(context, READ_MAX, context.handle.control(Control::Read)).await?;
         check_may_leave(context, node)?;
+        // Leaving cannot be undone, so a refusal must come before it.
+        if !request.force {
+            change(context, Control::GuardedChange(Change::Remove { node }, ChangeMode::DryRun)).await?;
+        }
         with_timeout(context, CHANGE_MAX, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node))))
             .await?;
         check_may_leave(context, node)?; // A move to it may have begun in between. None can begin now.
     }
-    change(context, Change::Remove { node }).await
+    let removal = Change::Remove { node };
+    let control =
+        if request.force { Control::Change(removal) } else { Control::GuardedChange(removal, ChangeMode::Apply) };
+    change(context, control).await
+}
+
+/// The dry run of [`add`] and [`remove`].
+pub(super) async fn check(
+    context: &NodeContext,
+    request: wire::CheckMemberChangeRequest,
+) -> Result<wire::CheckMemberChangeReply, Status> {
+    check_first_group(context)?;
+    let has_replicas = |node| context.table.borrow().as_ref().is_some_and(|table| table.check_empty(node).is_err());
+    let control = match request.change {
+        Some(Asked::Add(request)) => Control::GuardedChange(addition(context, request)?, ChangeMode::DryRun),
+        Some(Asked::Remove(node)) if !has_replicas(NodeId(node)) => {
+            Control::GuardedChange(Change::Remove { node: NodeId(node) }, ChangeMode::DryRun)
+        }
+        // Neither a drained node nor a new one has a vote, so the present majority is enough.
+        Some(Asked::Remove(_)) | None => Control::Read,
+    };
+    with_timeout(context, CHANGE_MAX, async {
+        let no_quorum = match ask_replica(context, control).await {
+            Ok(_) => None,
+            Err(RequestError::Refused(Refused::LosesQuorum(shortfall))) => {
+                Some(shortfall.describe(|node| context.book.name_of(node)))
+            }
+            Err(error) => return Err(error),
+        };
+        let keeps_settings =
+            context.handle.query(|replica, _| replica.machine().service().placement.keeps_settings()).await?;
+        Ok(wire::CheckMemberChangeReply { no_quorum, keeps_settings })
+    })
+    .await
 }
 
 /// A node must be empty before it leaves. A lost node may leave earlier, and stays in the table until its replicas are replaced.
@@ -87,21 +130,33 @@ fn check_may_leave(context: &NodeContext, node: NodeId) -> Result<(), Status> {
     };
     let is_draining =
         table.nodes().get(&node).is_some_and(|node| matches!(node.state, State::Draining | State::Leaving));
-    if is_draining && context.links.view(node).0 == wire::LinkState::Down && node != context.node {
+    if is_draining && context.is_disconnected_from(node) {
         return Ok(());
     }
     table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))
 }
 
-async fn change(context: &NodeContext, change: Change) -> Result<wire::ChangeReply, Status> {
+fn check_first_group(context: &NodeContext) -> Result<(), Status> {
     if context.group != GroupId::FIRST {
         return Err(Status::invalid_argument(format!(
             "nodes join and leave through group 1, not group {}",
             context.group.0
         )));
     }
-    let index = with_timeout(context, CHANGE_MAX, context.handle.control(Control::Change(change))).await?;
+    Ok(())
+}
+
+async fn change(context: &NodeContext, control: Control) -> Result<wire::ChangeReply, Status> {
+    check_first_group(context)?;
+    let index = with_timeout(context, CHANGE_MAX, ask_replica(context, control)).await?;
     Ok(wire::ChangeReply { index: index.0 })
+}
+
+async fn ask_replica(context: &NodeContext, control: Control) -> Result<Index, RequestError> {
+    if matches!(control, Control::GuardedChange(Change::Remove { node }, _) if node == context.node) {
+        Box::pin(succession::check(context)).await?;
+    }
+    context.handle.control(control).await
 }
 
 /// Transfers leadership to another node.

@@ -6,6 +6,7 @@ mod entry_text;
 mod membership;
 mod observe;
 mod observer_slots;
+mod succession;
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use self::{
     observe::{Events, Readers},
 };
 use super::{
-    call::{Record, scope},
+    call::{Record, refusal::as_final, scope},
     etcd::Store,
     state_db::StateDb,
 };
@@ -241,10 +242,18 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
-        let record = self.record(&request, Asked::RemoveMember(request.get_ref().node), Vec::new());
+        let details = Vec::from_iter(request.get_ref().force.then(|| "force=true".into()));
+        let record = self.record(&request, Asked::RemoveMember(request.get_ref().node), details);
         let begun = record.around(&self.context, membership::remove(&self.context, request.into_inner())).await?;
         record.move_to_log(&self.context).await;
         Ok(Response::new(begun))
+    }
+
+    async fn check_member_change(
+        &self,
+        request: Request<wire::CheckMemberChangeRequest>,
+    ) -> Result<Response<wire::CheckMemberChangeReply>, Status> {
+        membership::check(&self.context, request.into_inner()).await.map(Response::new).map_err(as_final)
     }
 
     async fn transfer_leadership(

@@ -52,6 +52,13 @@ pub(crate) fn invalid(value: Invalid) -> Status {
     invalid_value(value.what.name(), value.to_string())
 }
 
+/// Makes the refusal of a check final.
+///
+/// For a call that may be repeated, a client takes `ABORTED` for a change of the leader, and retries until its timeout.
+pub(crate) fn as_final(status: Status) -> Status {
+    if status.code() == Code::Aborted { Status::invalid_argument(status.message()) } else { status }
+}
+
 fn status(context: &NodeContext, error: &RequestError) -> Status {
     let book = &context.book;
     match error {
@@ -62,6 +69,13 @@ fn status(context: &NodeContext, error: &RequestError) -> Status {
             Status::failed_precondition(error.to_string())
         }
         RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
+        RequestError::Refused(Refused::LosesQuorum(shortfall)) => {
+            let voters = shortfall.describe(|node| book.name_of(node));
+            // The `remove --force` of earlier releases sends the same request as their `remove`.
+            Status::aborted(format!(
+                "the change would leave {voters}; a removal can be forced, but not by a client of release 0.5.0 or earlier"
+            ))
+        }
         RequestError::Refused(Refused::ForeignLease { .. }) => Status::permission_denied(error.to_string()),
         RequestError::Refused(Refused::UnknownHandler(why)) => invalid_value(Subject::HandlerName.name(), why.clone()),
         RequestError::Refused(Refused::OlderRelease(_)) => Status::unimplemented(error.to_string()),

@@ -77,7 +77,8 @@ pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principa
     status.problems.retain(|problem| problem.queue.is_empty() || principal.may_use(&problem.queue));
     if principal.queues().is_some() {
         // The text of a refusal may name any queue.
-        status.problems.retain(|problem| Kind::of(problem) != Kind::LimitReached && problem.user.is_empty());
+        let is_own = |user: &str| user.is_empty() || principal.certified_name() == Some(user);
+        status.problems.retain(|problem| Kind::of(problem) != Kind::LimitReached && is_own(&problem.user));
         // So may that of a backlog, as its cause.
         for problem in status.problems.iter_mut().filter(|problem| Kind::of(problem) == Kind::Backlog) {
             "the workers do not keep up".clone_into(&mut problem.detail);

@@ -1,15 +1,16 @@
 //! The service for groups: changes of the placement table by an operator, and requests between nodes.
 
+mod placing;
 mod recovery;
 
 use raftdeck_placement::Op;
-use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Reply;
-use raftdeck_shared::wire::{self, groups_server::Groups, operator_request::Request as Asked, place_request::Change};
-use tonic::{Request, Response, Status, Streaming};
+use raftdeck_shared::wire::{self, groups_server::Groups, operator_request::Request as Asked};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{
-    call,
+    call::{self, refusal::as_final},
     jobs::{
         self, Forwarder,
         stream::{self, Answers},
@@ -55,18 +56,26 @@ impl Groups for GroupsService {
     }
 
     async fn place(&self, request: Request<wire::PlaceRequest>) -> Result<Response<wire::PlaceReply>, Status> {
-        if self.context.handles.len() == 1 {
-            return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));
-        }
-        let op = match request.get_ref().change.ok_or_else(|| Status::invalid_argument("the request has no change"))? {
-            Change::Drain(node) => Op::Drain(NodeId(node)),
-            Change::Undrain(node) => Op::Undrain(NodeId(node)),
-            Change::Replica(wire::ReplicaMove { group, from, to }) => {
-                Op::MoveReplica { group: GroupId(group), from: NodeId(from), to: NodeId(to) }
+        let op = placing::operation(&self.context, request.get_ref())?;
+        let caller = Caller::of(&request);
+        let asked = Asked::Place(*request.get_ref());
+        match placing::check(&self.context, &op, request.get_ref().force).await {
+            Ok(_) => self.change_table(&caller, op, asked).await,
+            // The audit log has refused changes, too.
+            Err(refusal) if refusal.code() == Code::Aborted => {
+                let record = call::Record::of(&self.context, &caller, asked, Vec::new());
+                record.around(&self.context, async { Err(refusal) }).await
             }
-            Change::Leader(wire::LeaderMove { group, to }) => Op::MoveLeader { group: GroupId(group), to: NodeId(to) },
-        };
-        self.change_table(&Caller::of(&request), op, Asked::Place(*request.get_ref())).await
+            Err(status) => Err(status),
+        }
+    }
+
+    async fn check_place(
+        &self,
+        request: Request<wire::PlaceRequest>,
+    ) -> Result<Response<wire::CheckPlaceReply>, Status> {
+        let op = placing::operation(&self.context, request.get_ref()).map_err(as_final)?;
+        placing::check(&self.context, &op, request.get_ref().force).await.map(Response::new).map_err(as_final)
     }
 
     async fn announce_recovery(

@@ -56,6 +56,7 @@ impl Arguments {
         self.add_some("rate_per_key", limits.rate_per_key.map(rate));
         self.add_some("waiting", limits.waiting);
         self.add_some("max_wait_ms", limits.max_wait_ms);
+        self.add_some("max_discarded_ppm", limits.max_discarded_ppm);
         if self.0.is_empty() {
             self.add("limits", "none");
         }

@@ -35,6 +35,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         suspended,
         fence,
         allow_unknown_handler,
+        retry_of,
         handler: _,
         queue: _,
         payload: _,
@@ -81,6 +82,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     options.extend(suspended.then_some(JobOption::Suspended));
     options.extend(fence.take().map(|fence| JobOption::Fence { lock: fence.lock.into(), token: fence.token }));
     options.extend(allow_unknown_handler.then_some(JobOption::UnknownHandler));
+    options.extend((*retry_of > 0).then_some(JobOption::RetryOf(JobId(*retry_of))));
     Ok(options)
 }
 
@@ -107,8 +109,8 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         JobOption::Batch(batch) => job.batch = batch.to_string(),
         JobOption::Suspended => job.suspended = true,
         JobOption::UnknownHandler => job.allow_unknown_handler = true,
-        // A schedule cannot have these two.
-        JobOption::After { .. } | JobOption::Fence { .. } => {}
+        // A schedule cannot have these.
+        JobOption::After { .. } | JobOption::Fence { .. } | JobOption::RetryOf(_) => {}
         // No client sets these.
         JobOption::Progress(_)
         | JobOption::Parent { .. }

@@ -37,6 +37,7 @@ impl Serve for wire::SetLimitsRequest {
                 rate_per_key: rate(limits.rate_per_key),
                 waiting: limits.waiting,
                 max_wait_ms: limits.max_wait_ms,
+                max_discarded_ppm: limits.max_discarded_ppm,
             },
         }))
     }
@@ -100,5 +101,6 @@ fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {
         rate_per_key: rate(limits.rate_per_key),
         waiting: limits.waiting,
         max_wait_ms: limits.max_wait_ms,
+        max_discarded_ppm: limits.max_discarded_ppm,
     }
 }

@@ -76,7 +76,8 @@ impl Serve for wire::SetScheduleRequest {
 impl Serve for wire::ChangeScheduleRequest {
     fn into_op(self) -> Result<Op, Status> {
         let change = match self.change {
-            Some(Change::Run(_)) => return Ok(Op::RunSchedule(RunSchedule { name: self.name.into() })),
+            Some(_) if self.run => return Err(Status::invalid_argument("expected a change or `run`, got both")),
+            None if self.run => return Ok(Op::RunSchedule(RunSchedule { name: self.name.into() })),
             Some(Change::Pause(note)) => ScheduleChange::Pause { note },
             Some(Change::Resume(_)) => ScheduleChange::Resume,
             Some(Change::Remove(_)) => ScheduleChange::Remove,

@@ -7,7 +7,6 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use raftdeck_host::telemetry::refusals::RecentRefusals;
 use raftdeck_shared::{groups::GROUP_HEADER, ids::GroupId};
 use tonic::{
     Code, Status,
@@ -26,7 +25,7 @@ use super::{
     body::{ReplyBody, RequestBody, cut_status},
     slots::Slot,
 };
-use crate::access::Caller;
+use crate::access::{Caller, Gate};
 
 /// The one call whose reply is sent although its user has changed: it may have made that change.
 const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
@@ -42,7 +41,7 @@ pub(super) struct Counted {
     pub(super) caller: Caller,
     /// See [`super::Services::reserved_for`].
     pub(super) reserved_for: &'static str,
-    pub(super) refusals: Arc<RecentRefusals>,
+    pub(super) gate: Arc<Gate>,
 }
 
 impl Service<Request<Body>> for Counted {
@@ -82,12 +81,16 @@ fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
 
 impl Counted {
     fn begin(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
+        // This comes first: the token of another cluster is unknown here, and that refusal would end its client's search.
+        if let Err(status) = self.gate.check_cluster(request.headers()) {
+            return refuse(status);
+        }
         let entered = match self.caller.enter(&mut request) {
             Ok(entered) => entered,
             Err(status) => {
                 if status.code() == Code::ResourceExhausted {
                     // The user is not named, because all other users may read the status.
-                    self.refusals.limit_reached("a user has reached a quota");
+                    self.gate.refusals.limit_reached("a user has reached a quota");
                 }
                 return refuse(status);
             }
@@ -101,7 +104,7 @@ impl Counted {
         let call = match self.slot.begin_call(path.starts_with(self.reserved_for)) {
             Ok(call) => call,
             Err(busy) => {
-                self.refusals.limit_reached("the limit of connections is reached");
+                self.gate.refusals.limit_reached("the limit of connections is reached");
                 return refuse(Status::resource_exhausted(format!("{busy} connections have calls, the limit")));
             }
         };

@@ -154,7 +154,7 @@ async fn serve_one(
     };
     let Services { server, routes, reserved_for, gate, takes_http1 } = services;
     let server = server.accept_http1(takes_http1);
-    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, refusals: Arc::clone(&gate.refusals) };
+    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, gate: Arc::new(gate.clone()) };
     let evicted = async {
         slot.lost().await;
         sleep(CLOSE_TIMEOUT).await;

@@ -6,7 +6,7 @@ use std::{
     fmt,
 };
 
-use raftdeck_diagnosis::{Kind, Severity, Tracker};
+use raftdeck_diagnosis::{Kind, Severity, capacity::Capacity};
 use raftdeck_shared::wire::{NodeStatus, Problem};
 use raftdeck_types::ordered::Collect as _;
 
@@ -41,10 +41,13 @@ pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
 }
 
 /// The labels of a queue's problem stay the same when another node leads. Prometheus drops those without a value.
-fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 8] {
+fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 10] {
     let kind = Kind::of(problem);
-    let member = status.known.iter().find(|member| member.node == problem.node && !Tracker::is_of_group(problem));
-    let labels: [(_, &str); 8] = [
+    let is_of_node = problem.queue.is_empty() && problem.user.is_empty();
+    let member = status.known.iter().find(|member| member.node == problem.node && is_of_node);
+    // Only the alerts about a group's replicas need a series for each group.
+    let group = if matches!(kind, Kind::CutOff | Kind::Silent) { problem.group } else { 0 };
+    let labels: [(_, &str); 10] = [
         ("cause", &kind.name()),
         ("severity", Severity::of(problem).name()),
         ("member", member.map_or("", |member| &member.name)),
@@ -53,6 +56,37 @@ fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 8]
         ("schedule", &problem.schedule),
         ("worker", if kind == Kind::WorkerFailing { &problem.worker } else { "" }),
         ("user", &problem.user),
+        ("group", &group_label(group)),
+        ("resource", &problem.resource),
     ];
-    labels.map(|(name, value)| (name, value.replace(['\\', '"', '\n'], "_")))
+    labels.map(|(name, value)| (name, escaped(value)))
+}
+
+pub(super) fn write_capacities(table: &[Capacity], out: &mut Out<'_>) -> fmt::Result {
+    let labels = Vec::from_iter(table.iter().map(|row| {
+        [
+            ("resource", row.resource.name().to_owned()),
+            ("group", group_label(row.scope.group)),
+            ("queue", escaped(&row.scope.queue)),
+            ("user", escaped(&row.scope.user)),
+        ]
+    }));
+    let lines = |value: fn(&Capacity) -> u64| {
+        let labels = labels.iter().map(|labels| labels.iter().map(|(name, value)| (*name, &**value)).collect());
+        labels.zip(table.iter().map(move |row| value(row) as f64))
+    };
+    out.gauges(
+        "raftdeck_capacity_used",
+        "The use of a capacity, in the unit that ends its name",
+        lines(|row| row.used),
+    )?;
+    out.gauges("raftdeck_capacity_limit", "The use at which a capacity refuses requests", lines(|row| row.limit))
+}
+
+fn group_label(group: u64) -> String {
+    if group > 0 { group.to_string() } else { String::new() }
+}
+
+fn escaped(value: &str) -> String {
+    value.replace(['\\', '"', '\n'], "_")
 }

@@ -2,7 +2,10 @@
 //!
 //! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
 
-use std::{fmt, time::UNIX_EPOCH};
+use std::{
+    fmt,
+    time::{Instant, UNIX_EPOCH},
+};
 
 use prometheus_client::{
     collector::Collector,
@@ -10,6 +13,7 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
+use raftdeck_diagnosis::capacity::Capacity;
 use raftdeck_host::{clock::wall_ms, telemetry::latency::Histogram};
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
@@ -39,6 +43,7 @@ struct Scrape {
     /// For each peer its name, whether it is connected, and its round trips.
     peers: Vec<(String, bool, Histogram)>,
     led: Vec<Led>,
+    capacities: Vec<Capacity>,
     certificate_expires: Option<f64>,
 }
 
@@ -78,6 +83,7 @@ impl Led {
 /// The node is stopping.
 pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>) -> Result<String, RequestError> {
     let (context, mut led) = (&groups[0], Vec::new());
+    context.problems.first_scrape.get_or_init(Instant::now);
     let status = context.status().await?;
     if status.role() == Role::Leader {
         led.push(Led::of(context, status.clone()).await?);
@@ -109,6 +115,7 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
         commit: context.latencies.commit.histogram(),
         peers: peers.collect(),
         led,
+        capacities: context.problems.capacities().clone(),
         certificate_expires: tls
             .as_ref()
             .and_then(|tls| Some(tls.expires().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())),
@@ -129,6 +136,7 @@ impl Collector for Scrape {
         self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
         self.memory(&mut out)?;
         super::problems::write(&self.status, &mut out)?;
+        super::problems::write_capacities(&self.capacities, &mut out)?;
         self.groups(&mut out)?;
         self.jobs(&mut out)?;
         for (name, help, kind, value) in process::statistics() {

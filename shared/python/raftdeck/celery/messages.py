@@ -115,7 +115,15 @@ def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[s
         retry_delay_ms=RETRY_DELAY_MS,
         unique=wire.Unique(key=unique_key(settings.name, task_id, properties[SENT]["nonce"]), period_ms=1000 * period),
         allow_unknown_handler=True,
+        retry_of=_retried_job(task_id, headers),
     )
+
+
+def _retried_job(task_id: str, headers: dict[str, Any]) -> int:
+    """Returns the job of the running task if a message is its retry, and otherwise 0."""
+    request = context.running_request()
+    is_retry = request and request.id == task_id and (headers.get("retries") or 0) > (request.retries or 0)
+    return receipt(request).get("job", 0) if is_retry else 0
 
 
 def unique_key(application: str, task_id: str, nonce: str) -> str:

@@ -94,6 +94,7 @@ impl Term {
                 NameField::Key => any_matches(patterns, job.key),
                 NameField::Unique => any_matches(patterns, job.unique),
                 NameField::Schedule => any_matches(patterns, job.schedule),
+                NameField::Holder => any_matches(patterns, job.worker),
                 NameField::Cause => any_matches(patterns, &error_pattern(job.error)),
             },
             Test::Text(field, text) => match field {

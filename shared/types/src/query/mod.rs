@@ -2,6 +2,7 @@
 
 mod error_pattern;
 mod matching;
+mod mentions;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::{cmp::Ordering, time::Duration};
 pub use self::{
     error_pattern::{error_line, error_pattern},
     matching::JobFields,
+    mentions::{Mention, NameKind},
     syntax::{QueryError, states_named},
 };
 use crate::{JobState, duration::millis};
@@ -49,6 +51,9 @@ enum NameField {
     Key,
     Unique,
     Schedule,
+    /// The worker that holds its lease. This is a field of its own, so that a node that can only search for a part of a worker's
+    /// name refuses the query, instead of selecting more jobs.
+    Holder,
     /// The [`error_pattern`] of its error.
     Cause,
 }
@@ -146,6 +151,18 @@ impl Query {
         self.with_names(NameField::Batch, [batch])
     }
 
+    /// The job has this ordering key.
+    #[must_use]
+    pub fn with_key(self, key: &str) -> Query {
+        self.with_names(NameField::Key, [key])
+    }
+
+    /// The worker with exactly this name runs the job. Nodes up to release 0.5.0 refuse this condition.
+    #[must_use]
+    pub fn held_by(self, worker: &str) -> Query {
+        self.with_names(NameField::Holder, [worker])
+    }
+
     /// The error of the job has this [`error_pattern`].
     #[must_use]
     pub fn with_cause(self, pattern: &str) -> Query {
@@ -235,6 +252,14 @@ impl Query {
         self.terms.iter().any(|term| matches!(term.test, Test::State(_)) && !term.is_negated)
     }
 
+    /// The same query without its conditions on the state.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_any_state(mut self) -> Query {
+        self.terms.retain(|term| !matches!(term.test, Test::State(_)));
+        self
+    }
+
     /// The queues that a condition names, so that no job of another queue matches. Empty if there is no such condition.
     #[must_use]
     pub fn queues(&self) -> Vec<String> {
@@ -257,7 +282,7 @@ impl Query {
         let has_all_unfinished = JobState::ALL.iter().all(|state| state.is_final() || states.contains(state));
         let is_fixed = |term: &Term| match term.test {
             Test::State(_) => true,
-            Test::Name(field, _) => field != NameField::Cause,
+            Test::Name(field, _) => !matches!(field, NameField::Cause | NameField::Holder),
             Test::Text(field, _) => field == TextField::Payload,
             Test::Number(field, ..) => !matches!(field, NumberField::Attempt | NumberField::Ran | NumberField::Due),
         };

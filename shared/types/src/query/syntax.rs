@@ -26,7 +26,7 @@ enum Field {
     Number(NumberField),
 }
 
-const FIELDS: [(&str, Field); 19] = [
+const FIELDS: [(&str, Field); 20] = [
     ("state", Field::State),
     ("queue", Field::Name(NameField::Queue)),
     ("handler", Field::Name(NameField::Handler)),
@@ -34,6 +34,7 @@ const FIELDS: [(&str, Field); 19] = [
     ("key", Field::Name(NameField::Key)),
     ("unique", Field::Name(NameField::Unique)),
     ("schedule", Field::Name(NameField::Schedule)),
+    ("heldby", Field::Name(NameField::Holder)),
     ("cause", Field::Name(NameField::Cause)),
     ("error", Field::Text(TextField::Error)),
     ("worker", Field::Text(TextField::Worker)),
@@ -218,10 +219,15 @@ impl NameField {
             NameField::Handler => Subject::Handler,
             NameField::Batch => Subject::Batch,
             NameField::Schedule => Subject::Schedule,
+            NameField::Holder => Subject::WorkerName,
             NameField::Key | NameField::Unique | NameField::Cause => return Ok(()),
         };
         match pattern {
             Pattern::Exact(name) if self == NameField::Queue => check_queue_name(name),
+            // With TLS, a worker is named `USER/WORKER`.
+            Pattern::Exact(name) | Pattern::Glob(name) if self == NameField::Holder => {
+                name.split(['*', '/']).filter(|part| !part.is_empty()).try_for_each(|part| validation::name(what, part))
+            }
             Pattern::Exact(name) => validation::name(what, name),
             Pattern::Glob(glob) => {
                 let separators: &[char] = if self == NameField::Queue { &['*', '{', '}', '@'] } else { &['*'] };

@@ -139,3 +139,21 @@ fn a_logged_query_has_no_text_that_searches_payloads() {
     let logged = "queue:mail payload:secret1 secret2".parse::<Query>().unwrap().to_logged();
     assert!(logged.contains("queue:mail") && !logged.contains("secret"), "{logged}");
 }
+
+#[test]
+fn heldby_takes_a_whole_name_and_worker_a_part_of_one() {
+    let workers = ["w-1", "w-10", "W-1", "ann/w-1", ""];
+    let selected = |text: &str| {
+        let query: Query = text.parse().unwrap();
+        assert!(!query.ignores_progress(), "a job that has moved to another worker no longer matches");
+        Vec::from_iter(workers.into_iter().filter(|worker| query.matches_fields(&JobFields { worker, ..JOB }, 0)))
+    };
+    for worker in &workers[..4] {
+        assert_eq!(selected(&Query::default().held_by(worker).to_string()), [*worker]);
+    }
+    for released in ["worker:w-1", "worker=w-1", "worker:\"w-1\"", "node:w-1"] {
+        assert_eq!(selected(released), workers[..4]);
+    }
+    assert!("!heldby:$UNSET".parse::<Query>().is_err());
+    assert!("queue:a,heldby:b".parse::<Query>().is_err());
+}

@@ -188,7 +188,7 @@ impl EventLoop {
                     batch.push(self.msg(Body::Stretch(Box::new(stretch))));
                 }
                 () = sleep_until(last_tick + redraw_after.unwrap_or_default()), if redraw_after.is_some() => {}
-                () = sleep_until(last_frame + NEWS_EVERY), if changed => {}
+                () = sleep_until(last_frame + self.model.frame_interval()), if changed => {}
                 _ = self.continued.recv() => {
                     self.screen.resume()?;
                     urgent = true;
@@ -223,7 +223,7 @@ impl EventLoop {
                     msg.body,
                     Body::Key(_) | Body::Paste(_) | Body::Resize(..) | Body::Wheel(_) | Body::Click(..)
                 );
-                changed |= changes_screen(&self.model, &msg.body);
+                changed = changed || changes_screen(&self.model, &msg.body);
                 for effect in update(&mut self.model, msg) {
                     match effect {
                         Effect::Quit => return Ok(End::Quit),
@@ -244,8 +244,7 @@ impl EventLoop {
             }
             self.sender.select(self.model.live.selected);
             self.record();
-            let every = if self.model.playing() { FRAME } else { NEWS_EVERY };
-            if urgent || (changed && last_frame.elapsed() >= every) {
+            if urgent || (changed && last_frame.elapsed() >= self.model.frame_interval()) {
                 self.draw()?;
                 last_frame = Instant::now();
                 changed = false;
@@ -255,7 +254,12 @@ impl EventLoop {
 
     /// Goes on to the cluster of a context. Returns false, and says why, if this one stays.
     async fn switch(&mut self, name: &str) -> bool {
-        let console_args = ConsoleArgs { context: Some(name.to_owned()), hint: None, ..self.console_args.clone() };
+        let console_args = ConsoleArgs {
+            context: Some(name.to_owned()),
+            hint: None,
+            is_throwaway: false,
+            ..self.console_args.clone()
+        };
         let (sender, inbox) = streams::sender();
         let sender = EventSender { clock: self.sender.clock, ..sender };
         let target = match self.model.pending.values().next() {

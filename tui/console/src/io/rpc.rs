@@ -11,7 +11,7 @@ use raftdeck_control::{
     cluster::Target,
     launch::{ClusterDirectory, Log},
 };
-use raftdeck_shared::{client::Client, cluster::NodeEntry, ids::NodeId, task, wire::ProcessLogRequest};
+use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, task, wire::ProcessLogRequest};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use super::{
@@ -52,7 +52,7 @@ impl Rpc {
     /// Starts a task for each node, without waiting for any node.
     pub(crate) fn open(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
         let silent = Target { caller: Caller::Silent, ..target.clone() };
-        let client = Client::with_credentials(target.credentials.clone(), target.addresses())?;
+        let client = target.credentials.client(target.addresses())?;
         let reader = Reader::new(silent.clone(), client, CALL_MAX);
         let runner = Runner::new(silent, sender.clone());
         let rpc = Rpc {

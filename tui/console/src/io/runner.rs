@@ -88,7 +88,7 @@ impl Runner {
         let target = self.target.clone();
         let work = move || async move {
             let target = target.reloaded()?;
-            stream::iter(commands).map(|command| command.bind(&target)).buffered(PARALLEL_MAX).try_collect().await
+            stream::iter(commands).map(|command| command.with_facts(&target)).buffered(PARALLEL_MAX).try_collect().await
         };
         async move {
             let bound = match on_own_thread(stop, work).await {

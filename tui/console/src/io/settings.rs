@@ -47,6 +47,9 @@ pub struct ConsoleArgs {
     /// A message that the console shows at its start.
     #[arg(skip)]
     pub hint: Option<&'static str>,
+    /// The cluster is removed when the console ends, so faults need no confirmation.
+    #[arg(skip)]
+    pub is_throwaway: bool,
 }
 
 /// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
@@ -118,6 +121,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         model.toast = Some(Toast { tone: Tone::Title, text: hint.into(), until_run_ms: HINT_MS });
     }
     model.verbs = console_args.verbs.clone();
+    model.is_throwaway = console_args.is_throwaway;
     (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes.iter().map(|text| clean(text)).collect());
     model
 }

@@ -22,7 +22,7 @@ use std::{
 
 use raftdeck_control::text::values::{ms, now_ms};
 use raftdeck_shared::{
-    client::{Channel, NotConnected},
+    client::{Channel, NotConnected, is_from_other_cluster},
     groups::GROUP_HEADER,
     ids::GroupId,
     wire::{self, ObserveEvent, ProblemCause, admin_client::AdminClient, observe_event::Event},
@@ -62,6 +62,9 @@ const SILENT_AFTER: Duration = wire::STILL_HERE_EVERY.saturating_mul(2);
 
 /// If a timer fires this much too late, this process was suspended itself.
 const LATE: Duration = Duration::from_millis(100);
+
+/// The interval at which an unchanged list of members is taken from a follower.
+const MEMBERS_EVERY: Duration = Duration::from_secs(2);
 
 /// Stands for the newest observation until a snapshot names it.
 const UNKNOWN: u64 = u64::MAX;
@@ -166,6 +169,8 @@ pub(super) async fn watch_and_notify(
         earlier_upto: 0,
         failures: 0,
         lost: 0,
+        members: Vec::new(),
+        members_due: Instant::now(),
     };
     while watch.send(NodeMsg::Connecting).await {
         let End { why, cause } = loop {
@@ -204,6 +209,7 @@ impl End {
     fn of(status: &tonic::Status, has_right_protocol: bool) -> End {
         let failure = NotConnected::of_first_call(status, has_right_protocol);
         let cause = match failure.cause {
+            ProblemCause::OtherCluster if is_from_other_cluster(status) => Some(Disconnect::OtherCluster),
             ProblemCause::ClosedPort => Some(Disconnect::NoProcess),
             ProblemCause::Certificate | ProblemCause::TlsMismatch => Some(Disconnect::AccessRefused),
             _ => None,
@@ -225,6 +231,9 @@ struct Watch {
     failures: u32,
     /// Observations that were lost and not reported yet.
     lost: u64,
+    /// The members that were last passed on, and when the same ones are passed on again.
+    members: Vec<wire::MemberAddress>,
+    members_due: Instant,
 }
 
 impl Watch {
@@ -298,7 +307,8 @@ impl Watch {
                 self.send(NodeMsg::Snapshot(Arc::new(Status::from_wire(raw)))).await;
                 self.connected.notify_one();
             }
-            Event::Status(raw) => {
+            Event::Status(mut raw) => {
+                self.drop_repeated_members(&mut raw);
                 let status = Arc::new(Status::from_wire(raw));
                 self.sender.newest.put(self.slot, self.sender.clock.now(), status);
                 self.report_lost();
@@ -334,6 +344,17 @@ impl Watch {
                 self.report_lost();
             }
             Event::StillHere(_) => {}
+        }
+    }
+
+    /// Each status lists all members, so reading them all would cost the square of their number.
+    fn drop_repeated_members(&mut self, status: &mut wire::NodeStatus) {
+        let now = Instant::now();
+        if status.role() != wire::Role::Leader && now < self.members_due && status.known == self.members {
+            status.known = Vec::new();
+        } else {
+            self.members.clone_from(&status.known);
+            self.members_due = now + MEMBERS_EVERY;
         }
     }
 

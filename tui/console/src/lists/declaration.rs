@@ -5,9 +5,10 @@ use std::mem::discriminant;
 pub(crate) use raftdeck_control::commands::operation::{Arity, Operation};
 use raftdeck_control::text::table::Columns;
 use raftdeck_shared::identity::Role;
+use raftdeck_types::JobState;
 
 use super::{
-    row::{Row, Table},
+    row::Table,
     source::{Known, Read},
 };
 use crate::world::filter::{Fields, Takes};
@@ -115,15 +116,17 @@ pub(crate) enum Does {
     /// Changes the marked rows, or else the one under the cursor.
     Apply(Operation),
     Form(&'static FormSpec),
-    /// Opens a list with the filter for a row. If it has that filter, removes it.
-    Show(&'static str, fn(&Row) -> Option<String>),
-    /// Opens the list in the argument `list`, with the `filter` and the cursor on the `row` that further arguments name.
+    /// Shows the jobs to which the row leads. If they are shown already, shows all jobs.
+    JobsOfRow,
+    /// The same for the jobs in a state.
+    JobsInState(JobState),
+    /// Opens the list that has the object of a problem.
     Follow,
     /// Opens the page of the node in the argument `node`.
     Node,
     /// Shows the cluster at the time in the argument `at_ms`.
     Moment,
-    /// Asks about the command that is the remedy of a problem.
+    /// Asks about the command that is the remedy of a problem, or opens the error groups of its failed jobs.
     Remedy,
     /// Stops the command of the row.
     Stop,
@@ -135,7 +138,13 @@ impl Does {
             Does::Run(verb) => Some(verb),
             Does::Apply(operation) => Some(operation.verb()),
             Does::Form(spec) => Some(spec.verb()),
-            Does::Show(..) | Does::Follow | Does::Node | Does::Moment | Does::Remedy | Does::Stop => None,
+            Does::JobsOfRow
+            | Does::JobsInState(_)
+            | Does::Follow
+            | Does::Node
+            | Does::Moment
+            | Does::Remedy
+            | Does::Stop => None,
         }
     }
 }
@@ -144,7 +153,7 @@ impl PartialEq for Does {
     fn eq(&self, other: &Does) -> bool {
         match (self, other) {
             (Does::Form(a), Does::Form(b)) => a == b,
-            (Does::Show(list, a), Does::Show(other_list, b)) => list == other_list && std::ptr::fn_addr_eq(*a, *b),
+            (Does::JobsInState(a), Does::JobsInState(b)) => a == b,
             _ => discriminant(self) == discriminant(other) && self.verb() == other.verb(),
         }
     }

@@ -30,7 +30,7 @@ pub(crate) const LIST: List = List {
     is_costly: true,
     roles: READERS_OF_JOBS,
     empty: "no job has failed",
-    open: Some(Does::Show("jobs", |row| row.given("query").map(str::to_owned))),
+    open: Some(Does::JobsOfRow),
     actions: &[
         on(
             &["r"],
@@ -55,8 +55,8 @@ pub(crate) const LIST: List = List {
 };
 
 async fn read(reader: Reader, mut request: Request) -> Answer {
-    let filter: Query = request.query.filter.text.parse()?;
-    request.query.filter.text = filter.clone().in_states(errors::STATES).to_string();
+    let filter = request.query.filter.query.clone();
+    request.query.filter.query = filter.clone().in_states(errors::STATES);
     let (reply, is_unfinished) =
         search(&reader, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
     let table = table(reply.summary.as_ref().ok_or("the node cannot count jobs")?, &filter)

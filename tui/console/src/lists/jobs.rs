@@ -17,6 +17,7 @@ use raftdeck_shared::{
     operations::roles::READERS_OF_JOBS,
     wire::{Job, JobSummary, ListReply, ListRequest},
 };
+use raftdeck_types::JobState;
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
@@ -70,14 +71,9 @@ pub(crate) const LIST: List = List {
             &["f"],
             "failed",
             "only discarded jobs, which have failed for good, or all again",
-            Does::Show("jobs", |_| Some("state:discarded".into())),
+            Does::JobsInState(JobState::Discarded),
         ),
-        on(
-            &["m"],
-            "similar",
-            "only jobs with the state and handler of this one",
-            Does::Show("jobs", |row| Some(format!("state:{} handler:{}", row.given("state")?, row.given("handler")?))),
-        ),
+        on(&["m"], "similar", "only jobs with the state and handler of this one", Does::JobsOfRow),
         on(
             &["D"],
             "purge",
@@ -118,7 +114,7 @@ pub(super) async fn search(
         is_unfinished = begun.elapsed() >= SEARCH_MAX;
         if is_unfinished { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    let list = ListRequest { query: request.query.filter.text.trim().to_owned(), skip_unavailable: true, ..list };
+    let list = ListRequest { query: request.query.filter.query.to_string(), skip_unavailable: true, ..list };
     let reply = reader
         .client
         .continue_search(list, request.so_far.as_deref().cloned(), SEARCH_TIMEOUT, until_time_is_up)

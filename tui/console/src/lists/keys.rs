@@ -10,7 +10,6 @@ use raftdeck_control::{
     text::count,
 };
 use raftdeck_shared::{
-    client::Keys,
     operations::roles::READERS,
     wire::{FindKeysRequest, KeyRow, KeysSummary},
 };
@@ -86,7 +85,10 @@ pub(crate) fn table(of: &KeysSummary) -> Table {
 }
 
 async fn read_details(reader: Reader, request: Request) -> Answer {
-    let keys = Keys::new(&reader.target.credentials, [request.routes.server(request.group())?.api.clone()])?
+    let keys = reader
+        .target
+        .credentials
+        .keys([request.routes.server(request.group())?.api.clone()])?
         .in_group(request.group());
     let (keys, name) = (keys.without_waiting(), BASE64.decode(&request.query.from)?);
     let key = tokio::time::timeout(CALL_MAX, keys.get(name)).await??.ok_or("the key is gone")?;

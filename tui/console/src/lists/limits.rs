@@ -28,12 +28,7 @@ pub(crate) const LIST: List = List {
     actions: &[
         on(&["e"], "edit-limit", "change the limits of the queue", Does::Form(&FormSpec { edits: true, ..SET })),
         on(&["A"], "add-limit", "limit another queue", Does::Form(&SET)),
-        on(
-            &["D"],
-            "remove-limit",
-            "remove the limits of the queue",
-            Does::Apply(Operation::new("limit", Arity::Each).with_flag("--none")),
-        ),
+        on(&["D"], "remove-limit", "remove the limits of the queue", Does::Apply(Operation::new("limit", Arity::Each))),
     ],
     ..List::PLAIN
 };

@@ -11,7 +11,7 @@ use crate::world::{World, node::Node};
 
 // The cluster view has these actions too.
 pub(crate) const KILL: Operation = Operation::new("kill", Arity::Together);
-pub(crate) const CUT: Operation = Operation::new("cut", Arity::Joined);
+pub(crate) const CUT: Operation = Operation::new("cut", Arity::Together);
 pub(crate) const RESTART: Operation = Operation::new("restart", Arity::Each);
 pub(crate) const TIMEOUT: Operation = Operation::new("timeout", Arity::Together);
 pub(crate) const TRANSFER: Operation = Operation::new("transfer", Arity::One);
@@ -33,7 +33,7 @@ pub(crate) const LIST: List = List {
             &["d"],
             "drain",
             "move all replicas off the node, or use it again",
-            Does::Apply(Operation::new("drain", Arity::One).undone_with("--undo")),
+            Does::Apply(Operation::new("drain", Arity::One)),
         ),
         on(&["x"], "cut", "cut the marked nodes, or the one under the cursor, from the others", Does::Apply(CUT)),
         on(&["T"], "transfer", "make the node under the cursor the leader", Does::Apply(TRANSFER)),

@@ -10,18 +10,18 @@ use raftdeck_types::JobState;
 
 use super::{
     declaration::{Does, List, on},
-    row::Row,
+    errors, faults, groups, jobs, limits, nodes, queues, schedules,
     source::Known,
+    throttled, users, workers,
 };
+use crate::world::filter::Filter;
 
 pub(crate) const LIST: List = List {
     name: "problems",
     about: "what is wrong, since when, and what to do",
     view: "problems",
     columns: problems::COLUMNS,
-    known: Some(|Known { world, .. }| {
-        world.problems().iter().map(|finding| with_destination(&problems::row(finding), finding)).collect()
-    }),
+    known: Some(|Known { world, .. }| world.problems().iter().map(problems::row).collect()),
     details: &["remedy", "problem", "effects"],
     empty: "no problems",
     open: Some(Does::Follow),
@@ -29,28 +29,48 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
-/// Adds the arguments of [`Does::Follow`].
-fn with_destination(row: &Row, finding: &Finding) -> Row {
-    let to = |list: &str| row.clone().argument("list", Some(list));
-    let jobs = |state: JobState| {
-        let query = Query::default().in_states(&[state]).in_queues([&*finding.queue]).of_handler(&finding.handler);
-        to("jobs").argument("filter", Some(query))
-    };
-    match (finding.kind, &finding.object) {
-        (Kind::FaultInjected, _) => to("faults"),
-        (Kind::HandlerFailing | Kind::JobsDiscarded | Kind::PoisonJob, _) => to("errors")
-            .argument("filter", Some(Query::default().in_queues([&*finding.queue]).of_handler(&finding.handler))),
-        (Kind::HeldByKeys, _) => to("throttled").argument("filter", Some(format!("queue:{}", finding.queue))),
-        (Kind::JobStuck, _) => jobs(JobState::Running),
-        (Kind::NoWorker | Kind::Backlog, _) => jobs(JobState::Available),
-        (Kind::WorkerLost, _) => to("workers"),
-        (Kind::Throttled | Kind::QueueFull, _) => to("limits").argument("row", Some(&finding.queue)),
-        (_, Object::Queue(name)) => to("queues").argument("row", Some(name)),
-        (_, Object::Schedule(name)) => to("schedules").argument("row", Some(name)),
-        (_, Object::Worker(name)) => to("workers").argument("row", Some(name)),
-        (_, Object::User(name)) => to("users").argument("row", Some(name)),
-        (_, Object::Node(name)) => to("nodes").argument("row", Some(name)),
-        (_, Object::Cluster) if finding.groups.is_empty() => to("nodes"),
-        (_, Object::Cluster) => to("groups"),
+/// Where a jump ends.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(crate) list: &'static List,
+    pub(crate) filter: Filter,
+    /// The id of the row that gets the cursor.
+    pub(crate) row: Option<String>,
+}
+
+impl Destination {
+    pub(crate) fn filtered(list: &'static List, filter: Filter) -> Destination {
+        Destination { list, filter, row: None }
+    }
+
+    fn whole(list: &'static List) -> Destination {
+        Destination::filtered(list, Filter::default())
+    }
+
+    fn row(list: &'static List, id: &str) -> Destination {
+        Destination { row: Some(id.to_owned()), ..Destination::whole(list) }
+    }
+
+    pub(crate) fn of(finding: &Finding) -> Destination {
+        let of_handler = |list, states: &[JobState]| {
+            let query = Query::default().in_states(states).in_queues([&*finding.queue]).of_handler(&finding.handler);
+            Destination::filtered(list, Filter::of_query(query))
+        };
+        match (finding.kind, &finding.object) {
+            (Kind::FaultInjected, _) => Destination::whole(&faults::LIST),
+            (Kind::HandlerFailing | Kind::JobsDiscarded | Kind::PoisonJob, _) => of_handler(&errors::LIST, &[]),
+            (Kind::HeldByKeys, _) => Destination::filtered(&throttled::LIST, Filter::of_value("queue", &finding.queue)),
+            (Kind::JobStuck, _) => of_handler(&jobs::LIST, &[JobState::Running]),
+            (Kind::NoWorker | Kind::Backlog, _) => of_handler(&jobs::LIST, &[JobState::Available]),
+            (Kind::WorkerLost, _) => Destination::whole(&workers::LIST),
+            (Kind::Throttled | Kind::QueueFull, _) => Destination::row(&limits::LIST, &finding.queue),
+            (_, Object::Queue(name)) => Destination::row(&queues::LIST, name),
+            (_, Object::Schedule(name)) => Destination::row(&schedules::LIST, name),
+            (_, Object::Worker(name)) => Destination::row(&workers::LIST, name),
+            (_, Object::User(name)) => Destination::row(&users::LIST, name),
+            (_, Object::Node(name)) => Destination::row(&nodes::LIST, name),
+            (_, Object::Cluster) if finding.groups.is_empty() => Destination::whole(&nodes::LIST),
+            (_, Object::Cluster) => Destination::whole(&groups::LIST),
+        }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) const LIST: List = List {
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     details: &["limits", "workers", "schedules", "handlers"],
     empty: "no queues (a queue starts with its first job)",
-    open: Some(Does::Show("jobs", |row| Some(format!("queue:{}", row.given("queue")?)))),
+    open: Some(Does::JobsOfRow),
     actions: &[
         on(
             &["P"],
@@ -54,7 +54,7 @@ pub(crate) const LIST: List = List {
             &["D"],
             "purge-queue",
             "delete the finished jobs of the queue",
-            Does::Apply(Operation::new("purge", Arity::Each).through_option("--queue")),
+            Does::Apply(Operation::new("purge", Arity::Each)),
         ),
     ],
     ..List::PLAIN
@@ -65,8 +65,7 @@ const PAGES_MAX: usize = 10;
 
 async fn read(reader: Reader, _: Request) -> Answer {
     let Partial { found, missing } = queues::read(&reader, PAGES_MAX).await?;
-    Ok(Table { queues: found.iter().map(Queue::sum).collect(), ..found.iter().map(Queue::row).collect() }
-        .without(&missing))
+    Ok(Table::from_iter(found.iter().map(Queue::row)).without(&missing))
 }
 
 /// A status has only the busiest queues of the selected group.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raftdeck_control::read::Missing;
 pub(crate) use raftdeck_control::text::row::{Row, Value, lines};
-use raftdeck_shared::wire::{ListReply, QueueStatus};
+use raftdeck_shared::wire::ListReply;
 
 use crate::{
     style::theme::Tone,
@@ -27,8 +27,6 @@ pub struct Table {
     pub(crate) fact: Option<Fact>,
     /// What a search has found so far, if it has not ended. The console asks for more as long as it shows the list.
     pub(crate) so_far: Option<Arc<ListReply>>,
-    /// For the questions before commands.
-    pub(crate) queues: Vec<QueueStatus>,
 }
 
 impl FromIterator<Row> for Table {

@@ -17,7 +17,7 @@ pub(crate) const LIST: List = List {
     read: Some(|reader, request| Box::pin(read(reader, request))),
     roles: READERS_OF_JOBS,
     empty: "no limit holds a job back",
-    open: Some(Does::Show("jobs", |row| Some(format!("queue:{}", row.given("queue")?)))),
+    open: Some(Does::JobsOfRow),
     ..List::PLAIN
 };
 

@@ -1,17 +1,21 @@
-//! The users of a cluster with TLS.
+//! Who has access to a cluster with TLS: its users, and the holders of certificates.
 
-use raftdeck_control::read::users::{self, user_row};
+use raftdeck_control::{
+    read::access::{AccessList, Account},
+    text::tone::Tone,
+};
 use raftdeck_shared::operations::roles::ADMINS;
 
 use super::{
     declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
+    row::Table,
     source::{Answer, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
     name: "users",
     about: "users with their roles",
-    columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0), ("keys", 2)],
+    columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0), ("keys", 2), ("certificates", 1)],
     read: Some(|reader, request| Box::pin(read(reader, request))),
     roles: ADMINS,
     empty: "none (A adds one)",
@@ -43,5 +47,7 @@ pub(crate) const LIST: List = List {
 const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", Word::Text("its name"))]);
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    Ok(users::read(&reader).await?.iter().map(user_row).collect())
+    let list = AccessList::read(&reader).await?;
+    let notes = Vec::from_iter(list.warning().map(|warning| (Tone::Warn, warning.to_owned())));
+    Ok(Table { notes, ..list.accounts().map(Account::row).collect() })
 }

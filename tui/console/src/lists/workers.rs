@@ -22,14 +22,9 @@ pub(crate) const LIST: List = List {
             &["P"],
             "quiet",
             "give the worker no new jobs, or jobs again",
-            Does::Apply(Operation::new("quiet", Arity::Each).undone_with("--off")),
+            Does::Apply(Operation::new("quiet", Arity::Each)),
         ),
-        on(
-            &["m"],
-            "jobs-of-worker",
-            "the jobs that the worker runs",
-            Does::Show("jobs", |row| Some(format!("state:running worker:{}", row.given("worker")?))),
-        ),
+        on(&["m"], "jobs-of-worker", "the jobs that the worker runs", Does::JobsOfRow),
     ],
     ..List::PLAIN
 };

@@ -51,6 +51,7 @@ pub(crate) enum Action {
     Details,
     Zoom,
     Stage,
+    Picture,
     Matrix,
     NextMessage,
     SlowReplay,
@@ -122,6 +123,8 @@ pub(crate) enum Direction {
 pub(crate) enum When {
     Always,
     In(View),
+    /// Wherever the key of the picture has no other meaning.
+    AwayFromPicture,
     Pane(Pane),
     /// Where the cursor is on a node of the cluster view. By name it works only there as well, because elsewhere the cursor is not
     /// visible.
@@ -185,6 +188,9 @@ impl When {
     pub(crate) fn holds(self, place: Place) -> bool {
         match self {
             When::Always => true,
+            When::AwayFromPicture => {
+                !matches!(place.view, View::Cluster | View::Messages) && place.list != Some(&lists::certificates::LIST)
+            }
             When::In(at) => at == place.view,
             When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
             // The panes of events and groups have no node under a cursor.
@@ -200,6 +206,7 @@ impl When {
     pub(crate) fn name(self) -> &'static str {
         match self {
             When::Always => "",
+            When::AwayFromPicture => "other views",
             When::In(view) => view.name(),
             When::Node => View::Cluster.name(),
             When::Pane(pane) => pane.title(),
@@ -258,6 +265,10 @@ const TABLE: &[Binding] = &[
     )
     .footer("restart"),
     row(ANY, "submit", &["s"], Action::Form(&form::SUBMIT), "submit a job").footer("submit"),
+    row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the overview and the picture of the cluster")
+        .footer("picture"),
+    row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),
+    row(MESSAGES, "picture", &["tab"], Action::Picture, "the picture of the cluster").footer("picture"),
     row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
     row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
     row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
@@ -269,11 +280,10 @@ const TABLE: &[Binding] = &[
     row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
     row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
     row(ANY, "mark", &["space"], Action::Mark, "mark a row or a node for the next command").footer("mark"),
-    row(ANY, "open", &["enter"], Action::Open, "open what is under the cursor: a row, a node, the cause of a message")
-        .footer("open"),
+    row(ANY, "open", &["enter"], Action::Open, "open the row, the node, or the cause of the message").footer("open"),
     row(LISTS, "mark-all", &["a"], Action::MarkAll, "mark all rows that match the filter, on every page"),
     row(LISTS, "details", &["i"], Action::Details, "all fields of the row under the cursor"),
-    row(ANY, "back", &["esc"], Action::Back, "go back: close, unmark, clear the filter; then the view before")
+    row(ANY, "back", &["esc"], Action::Back, "close, unmark or clear the filter; then go to the view before")
         .footer("back"),
     row(ANY, "up", &["up", "k"], Action::Up, "move up; in Events: scroll back"),
     row(ANY, "down", &["down", "j"], Action::Down, "move down; in Events: scroll forward"),
@@ -309,13 +319,14 @@ const TABLE: &[Binding] = &[
     row(LOG, "next-node", &["tab"], Action::NextNode, "log of the next node").footer("node"),
     row(ANY, "sort", &["o"], Action::Sort, "sort by the next column"),
     row(ANY, "reverse", &["O"], Action::Reverse, "reverse the order"),
-    row(CLUSTER, "pane", &["tab"], Action::NextPane, "next pane").footer("pane"),
+    row(CLUSTER, "pane", &["tab"], Action::NextPane, "next pane: log entries, links, all events, groups")
+        .footer("pane"),
     row(CLUSTER, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous pane"),
     row(CLUSTER, "zoom", &["z"], Action::Zoom, "enlarge the focused pane, and back").footer("zoom"),
     row(LISTS, "pane", &["tab"], Action::NextPane, "next list of this view").footer("list"),
     row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
     row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
-    row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "nodes, logs side by side, the picture, events, timeline"),
+    row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "the overview: problems, nodes, queues, throughput, events"),
     row(ANY, "messages", &["2"], Action::Go(View::Messages), "messages between nodes, in causal order"),
     row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
@@ -358,7 +369,6 @@ const TABLE: &[Binding] = &[
         "let the election timeout of a node expire, so that it campaigns",
     )
     .footer("timeout"),
-    row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the dashboard and the large picture").footer("layout"),
     row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),
     row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture"),
     row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),
@@ -378,8 +388,8 @@ const TABLE: &[Binding] = &[
     row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono"),
     row(ANY, "repaint", &["ctrl-l"], Action::Repaint, "redraw the screen"),
     row(ANY, "suspend", &["ctrl-z"], Action::Suspend, "suspend; fg returns"),
-    row(ANY, "palette", &[":"], Action::Palette, "run a command, or open a list: `:kill n3`, `:users`, `:job 17`")
+    row(ANY, "palette", &[":"], Action::Palette, "run a command, or open a list: `:workers`, `:users`, `:job 17`")
         .footer("command"),
-    row(ANY, "help", &["?"], Action::Help, "this list of keys").footer("help"),
+    row(ANY, "help", &["?"], Action::Help, "the keys of this place, and a search of all").footer("help"),
     row(ANY, "quit", &["q", "ctrl-c"], Action::Quit, "quit").footer("quit"),
 ];

@@ -145,6 +145,7 @@ impl Keymap {
                 let view = if let When::List(list) = when { list.view } else { when.name() };
                 format!("Press {} for {}: {name} works there", self.label(view), when.name())
             }
+            When::AwayFromPicture => format!("Type :{name}: its key means something else here"),
             When::Lists => format!("{name} works in lists"),
             When::Pane(pane) => {
                 format!("Press {} until {} is selected: {name} works there", self.label("pane"), pane.title())
@@ -212,11 +213,14 @@ impl Keymap {
     }
 }
 
-/// Config files may have the name that an action had in an earlier release.
+/// Config files may have the name that an action had in an earlier release. A view also goes by its title in the bar.
 fn present_name(name: &str) -> &str {
     match name {
         "pause-node" => "freeze",
         "waits" => "throttled",
+        "overview" => "cluster",
+        "raft" => "messages",
+        "history" | "elections" => "election",
         name => name,
     }
 }

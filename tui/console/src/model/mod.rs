@@ -12,6 +12,7 @@ pub(crate) mod messages;
 pub mod msg;
 mod picture;
 pub(crate) mod range;
+pub(crate) mod section;
 pub(crate) mod text_field;
 pub(crate) mod view;
 
@@ -71,6 +72,9 @@ pub(crate) const PICTURE_FRAME: Duration = Duration::from_millis(45);
 
 /// Shortest time between two frames that are drawn because of messages from nodes.
 pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
+
+/// The same for the overview, whose numbers nobody could read at a higher rate.
+const OVERVIEW_EVERY: Duration = Duration::from_millis(200);
 
 /// Time between two frames while a value on the screen changes by itself: every tenth of a second, or every second.
 const AGES: Duration = Duration::from_millis(250);
@@ -205,6 +209,8 @@ pub(crate) struct Drawn {
     pub(crate) hits: Vec<(Rect, Hit)>,
     /// The messages in the picture.
     pub(crate) flights: Vec<Flight>,
+    /// The nodes in the picture.
+    pub(crate) cards: Vec<(Rect, Slot)>,
     /// The last line of a page that can be the first on the screen.
     pub(crate) top_max: Option<usize>,
 }
@@ -257,6 +263,8 @@ pub(crate) struct Model {
     pub(crate) is_cursor_placed: bool,
     /// The nodes that the next command is for.
     pub(crate) marked: BTreeSet<Slot>,
+    /// The nodes that this console has killed, until they are back.
+    pub(crate) killed: BTreeSet<Slot>,
     pub(crate) order: Order,
     pub(crate) range: Range,
     pub(crate) browse: Browse,
@@ -299,6 +307,8 @@ pub(crate) struct Model {
     pub(crate) read_only: bool,
     /// The nodes run in a folder of this machine.
     pub(crate) is_local: bool,
+    /// The cluster is that of a demo: faults act at once, and a job needs no form.
+    pub(crate) is_throwaway: bool,
     /// The options of the command line that name this cluster.
     pub(crate) flags: Vec<String>,
     pub(crate) mouse: bool,
@@ -308,7 +318,7 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn new(cluster_id: String, skin: Skin) -> Model {
-        let live = World { cluster_id, ..World::default() };
+        let live = World::new(cluster_id);
         Model { history: History::of_live(live.clone()), live, skin, ..Model::default() }
     }
 
@@ -396,6 +406,17 @@ impl Model {
             Some(AGES)
         } else {
             (live && self.live.changes_slowly()).then_some(AGES_SLOWLY)
+        }
+    }
+
+    /// The shortest time between two frames that no key has caused.
+    pub(crate) fn frame_interval(&self) -> Duration {
+        if self.playing() {
+            FRAME
+        } else if self.is_overview() && self.dialog.is_none() {
+            OVERVIEW_EVERY
+        } else {
+            NEWS_EVERY
         }
     }
 

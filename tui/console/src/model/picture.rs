@@ -1,16 +1,20 @@
 //! What the picture of the cluster shows, as far as that depends on the operator.
 
-use super::{Model, view::View};
+use super::{Model, Source, view::View};
 use crate::{
     history::past::Playback,
     world::traffic::{Flight, is_eventful},
 };
 
 impl Model {
+    /// Lessons and simulations are about Raft itself, and their faults are intended.
+    pub(crate) fn is_teaching(&self) -> bool {
+        self.lesson.is_some() || matches!(self.source, Source::Simulation(_))
+    }
+
     /// Whether the picture is the main pane of the cluster view.
     pub(crate) fn is_stage(&self) -> bool {
-        let is_lesson_on_raft = self.lesson.is_some() && !self.live.has_groups();
-        let is_default = is_lesson_on_raft || self.live.is_slow_motion();
+        let is_default = self.is_teaching() || self.live.is_slow_motion();
         self.is_replay_shown || is_default != self.is_layout_switched
     }
 
@@ -30,6 +34,7 @@ impl Model {
 
     /// Whether the live picture needs a steady flow of frames.
     pub(super) fn is_picture_moving(&self) -> bool {
-        self.view == View::Cluster && (self.is_stage() || self.live.traffic.is_moving(self.live.now.unix_ms))
+        let has_traffic = !self.last_frame.cards.is_empty() && self.live.traffic.is_moving(self.live.now.unix_ms);
+        self.view == View::Cluster && (self.is_stage() || has_traffic)
     }
 }

@@ -1,6 +1,9 @@
 //! The time range of the graphs.
 
-use crate::world::figures::{DAY_MS, HOUR_MS, MINUTE_MS};
+use crate::world::{
+    World,
+    figures::{DAY_MS, HOUR_MS, MINUTE_MS},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Range {
@@ -23,6 +26,12 @@ impl Default for Range {
 }
 
 impl Range {
+    /// The range of the overview: ten minutes, or one while little more than that is known.
+    pub(crate) fn of_overview(world: &World) -> Range {
+        let journal_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
+        if journal_ms.max(world.now.run_ms) <= 4 * MINUTE_MS { RANGES[0] } else { RANGES[1] }
+    }
+
     /// Returns the next longer range, and after the longest the shortest.
     pub(crate) fn next(self) -> Range {
         RANGES.into_iter().find(|range| range.ms > self.ms).unwrap_or(RANGES[0])

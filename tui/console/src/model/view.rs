@@ -62,11 +62,6 @@ impl View {
         }
     }
 
-    /// The word in the tab bar. Settings and commands use the name.
-    pub(crate) fn label(self) -> &'static str {
-        if self == View::Flow { "workers" } else { self.name() }
-    }
-
     /// The lists that it consists of, if any.
     pub(crate) fn lists(self) -> impl Iterator<Item = &'static List> + Clone {
         lists::ALL.iter().copied().filter(move |list| list.view == self.name())

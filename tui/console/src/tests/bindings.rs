@@ -46,7 +46,10 @@ fn a_kill_that_loses_the_quorum_requires_a_typed_phrase() {
     let preview = commands::preview(&console.model, &confirm.command).unwrap().unwrap();
     assert_eq!(preview.now, "n1 n2 n3 connected: 3 of 5 voters, quorum; n4 cut off; n5 down");
     assert_eq!(preview.after, "n2 n3 connected: 2 of 5 voters, NO QUORUM; n4 cut off; n1 n5 down");
-    assert_eq!(preview.note, "No job is accepted until you restart enough of n1 n5.");
+    assert_eq!(
+        preview.note,
+        "No job is accepted until you restart enough of n1 n5. You can restart a node only on its host."
+    );
     console.press(KeyCode::Tab);
     console.keys("kill n");
     assert_eq!(console.press(KeyCode::Enter), [], "not the whole phrase");
@@ -650,11 +653,10 @@ fn terms_with_two_digits_are_shown_in_full() {
         console.status(raw);
     }
     console.run_ms = 20_000;
-    console.tell(Body::Tick);
+    console.press(KeyCode::Tab);
     let screen = text(&console.model, 120, 40);
     assert!(screen.contains("[10]") && screen.contains("[11]") && !screen.contains("[1]"), "{screen}");
-    let terms = screen.lines().find(|line| line.starts_with(" term ")).unwrap_or_default();
-    assert!(terms.contains("11"), "{terms}");
+    assert!(screen.contains("follower     11"), "{screen}");
 }
 
 /// The process of a removed node may continue to run.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crossterm::event::KeyCode;
 use raftdeck_shared::wire;
 
 use super::{
@@ -27,7 +26,7 @@ fn row(console: &TestConsole, name: &str) -> String {
 fn an_idle_cluster_is_not_redrawn_and_shows_its_time() {
     let mut console = TestConsole::healthy();
     let first = text(&console.model, 120, 40);
-    assert!(first.contains("● LIVE\n") && first.contains("as of 12:04:31 UTC"), "{first}");
+    assert!(first.contains("● LIVE as of 12:04:31 UTC"), "{first}");
     for second in 1..=60 {
         console.run_ms = second * 1_000;
         for id in 1..=5 {
@@ -52,11 +51,11 @@ fn a_silent_node_is_not_shown_as_live() {
     console.run_ms = 5_000;
     console.node(4, NodeMsg::Silent { since_run_ms: 4_200 });
     assert!(
-        row(&console, " n4 ").contains("silent ?") && row(&console, " n4 ").contains("800ms ago"),
+        row(&console, " n4 ").contains("silent ?") && row(&console, " n4 ").contains("no contact"),
         "{}",
         row(&console, " n4 ")
     );
-    assert!(row(&console, "raftdeck demo-5").contains("LIVE 4/5"));
+    assert!(row(&console, "demo-5").contains("LIVE 4/5"));
     assert_eq!(
         console.model.redraw_after().map(|every| every.as_millis()),
         Some(1_000),
@@ -65,21 +64,23 @@ fn a_silent_node_is_not_shown_as_live() {
     console.run_ms = 8_400;
     console.tell(Body::Tick);
     assert!(row(&console, "! n4 ").contains("4.2s  unreachable"));
+    console.keys("z");
     assert!(row(&console, "  n4  ").contains("4.2s ago"), "{}", row(&console, "  n4  "));
+    console.keys("z");
     // The paused display shows the same.
     console.keys("p");
     assert!(row(&console, "  n4  ").contains("silent ?"));
     console.keys("L");
     console.node(4, NodeMsg::Heard);
     assert!(
-        row(&console, " n4 ").contains("follower") && row(&console, " n4 ").contains("live"),
+        row(&console, " n4 ").contains("follower") && row(&console, " n4 ").contains("in sync"),
         "{}",
         row(&console, " n4 ")
     );
     assert_eq!(console.model.live.outages.newest().count(), 0, "a short silence is no outage");
     console.node(4, NodeMsg::Silent { since_run_ms: 8_400 });
     console.status(status(4));
-    assert!(row(&console, " n4 ").contains("live"), "a status ends the silence");
+    assert!(row(&console, " n4 ").contains("in sync"), "a status ends the silence");
     console.node(4, NodeMsg::Silent { since_run_ms: 8_400 });
     console.lose(4);
     let events = console.model.live.wanted(false, None).into_iter().map(|line| line.text).collect::<Vec<_>>();
@@ -118,16 +119,10 @@ fn a_terminal_of_the_required_size_is_large_enough() {
 }
 
 #[test]
-fn a_job_rate_needs_two_counts() {
-    let mut console = TestConsole::new(1);
-    console.node(1, NodeMsg::Connecting);
-    console.run_ms = 400;
-    console.snapshot(status(1));
-    console.run_ms = 1_900;
-    console.tell(Body::Tick);
-    console.press(KeyCode::Tab);
-    assert!(!text(&console.model, 120, 40).contains("job/s │"), "{}", text(&console.model, 120, 40));
-    console.run_ms = 2_000;
-    console.status(status(1));
-    assert!(text(&console.model, 120, 40).contains(" 0 job/s "), "{}", text(&console.model, 120, 40));
+fn a_job_rate_needs_a_whole_second() {
+    let mut console = TestConsole::healthy();
+    assert!(!row(&console, "Jobs/s").contains("completed"));
+    console.run_ms = 1_000;
+    console.status(status(2));
+    assert!(row(&console, "Jobs/s").contains(" 0 completed"));
 }

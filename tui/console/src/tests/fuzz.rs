@@ -164,7 +164,8 @@ proptest! {
             let leads = |(_, node): &(Slot, &Node)| {
                 node.live_status().is_some_and(|status| {
                     let is_newest = status.role() == wire::Role::Leader && status.term == overview.term.0;
-                    is_newest && overview.network.can_lead(status.id())
+                    // On the wire, the id 0 means that there is no leader.
+                    status.node != 0 && is_newest && overview.network.can_lead(status.id())
                 })
             };
             let leader = live.slots().find(leads).map(|(slot, _)| slot);

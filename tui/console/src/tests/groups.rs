@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The status of one of five nodes, of which n5 is down. A group is on three nodes in a row, and the first that runs leads.
-fn status(node: u64, selected: u64, groups: u64) -> wire::NodeStatus {
+pub(super) fn status(node: u64, selected: u64, groups: u64) -> wire::NodeStatus {
     let group = |id: u64| {
         let replicas: Vec<u64> = (0..3).map(|at| (id + at - 1) % 5 + 1).collect();
         let (leader, voters, commit) = (replicas[usize::from(replicas[0] == 5)], replicas.clone(), 1842 - id);
@@ -107,7 +107,7 @@ fn the_past_and_a_recording_show_the_group_that_was_selected() {
     let file = dir.path().join("g3.jsonl");
     recording::Writer::begin(&file, &console.model.live, &console.model.history).unwrap();
     let (_, replayed) = History::of_records(recording::read(&file).unwrap().into_iter());
-    assert_eq!((replayed.group(), replayed.groups()), (GroupId(3), console.model.live.groups()));
+    assert_eq!((replayed.group(), replayed.listed_groups()), (GroupId(3), console.model.live.listed_groups()));
 
     select(&mut console, 7);
     assert_eq!(toast(&console), "no group \"g7\": the cluster has g1 to g6");
@@ -130,9 +130,9 @@ fn only_replicas_that_answer_count_as_behind() {
     let mut slow = status(4, 1, 6);
     (slow.groups[1].commit, slow.groups[1].last) = (1828, 1828);
     console.status(slow);
-    assert_eq!(console.model.live.groups()[1].behind, Some(12));
+    assert_eq!(console.model.live.listed_groups()[1].behind, Some(12));
     console.lose(4);
-    assert_eq!(console.model.live.groups()[1].behind, Some(0));
+    assert_eq!(console.model.live.listed_groups()[1].behind, Some(0));
 }
 
 #[test]

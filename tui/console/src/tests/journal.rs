@@ -131,6 +131,21 @@ fn the_problem_of_a_queue_ends_when_the_first_node_knows_it() {
 }
 
 #[test]
+fn an_outage_is_one_incident_with_its_first_explanation() {
+    let of_mail = |kind: Kind, handler: &str| wire::Problem {
+        queue: "mail".into(),
+        handler: handler.into(),
+        ..kind.problem(1, "")
+    };
+    let mut begun = problem(1_000..20_000, of_mail(Kind::NoWorker, "send"));
+    begun.problem.as_mut().unwrap().ended = false;
+    let ended = problem(1_000..60_000, of_mail(Kind::Backlog, "send"));
+    let mut console = TestConsole::healthy();
+    load(&mut console, 1, vec![begun, ended, problem(55_000..90_000, of_mail(Kind::Paused, ""))]);
+    assert_eq!(incidents(&console), ["queue mail no_worker 1000..90000"]);
+}
+
+#[test]
 fn what_only_the_console_has_lost_is_no_incident() {
     let mut console = TestConsole::healthy();
     load(&mut console, 1, Vec::new());

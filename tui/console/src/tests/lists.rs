@@ -8,7 +8,7 @@ use super::{
     screens::answer_flow,
 };
 use crate::{
-    lists::{self, declaration::Does, row::Table},
+    lists::{self, row::Table},
     model::{
         Dialog,
         listing::Part,
@@ -33,9 +33,6 @@ fn each_list_is_in_a_view_and_each_command_of_it_is_a_verb() {
         for action in list.actions {
             if let Some(verb) = action.does.verb() {
                 assert!(VERBS.named(verb).is_some(), "{verb}");
-            }
-            if let Does::Show(name, _) = action.does {
-                assert!(lists::named(name).is_some(), "{name}");
             }
         }
         let mut console = TestConsole::healthy();
@@ -107,9 +104,7 @@ fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
     );
     console.enter("filter waiting<100");
     assert_eq!(ids(&console), ["mail", "-odd"]);
-    console.keys("aP");
-    assert!(console.draw(80, 24).contains("Pause queue mail?"));
-    assert_eq!(acts(console.keys("y")), [run(1, "pause -- -odd"), run(2, "pause mail")]);
+    assert_eq!(console.confirmed("aP"), [run(2, "pause -- -odd"), run(3, "pause mail")]);
     console.keys("0/");
     assert_eq!((toast(&console), console.model.dialog.is_none()), ("this view has nothing to filter", true));
 }
@@ -215,10 +210,10 @@ fn click(console: &mut TestConsole, text: &str) -> Vec<Effect> {
 #[test]
 fn a_click_selects_and_the_next_one_opens() {
     let mut console = TestConsole::healthy();
-    click(&mut console, "n3    follower");
+    click(&mut console, "n3     follower");
     click(&mut console, "K kill");
     assert_eq!(click(&mut console, "Do it"), [run(1, "kill n3")]);
-    click(&mut console, "4 jobs");
+    click(&mut console, "4 Jobs");
     console.list_jobs(jobs());
     click(&mut console, "309  retryable");
     assert_eq!((console.model.view, console.cursor()), (View::Jobs, "309".into()));
@@ -253,13 +248,18 @@ fn the_help_begins_with_the_keys_of_the_view() {
     console.keys("?");
     assert!(matches!(console.model.dialog, Some(Dialog::Palette(_))));
     let screen = console.draw(80, 24);
-    assert!(screen.lines().nth(4).unwrap().contains("cancel") && !screen.contains("kill"), "{screen}");
+    assert!(
+        screen.lines().skip_while(|line| !line.contains("Keys (")).nth(1).unwrap().contains("cancel")
+            && !screen.contains("kill"),
+        "{screen}"
+    );
 }
 
 #[test]
 fn a_partition_has_sides_and_a_quorum_without_a_spare_vote_says_so() {
-    let screen = split().draw(120, 40);
-    assert!(screen.contains("split A: n1 n2 n3 ╳ B: n4") && screen.contains("no vote to spare"), "{screen}");
+    let screen = split().draw(160, 40);
+    let cut_off = Vec::from_iter(screen.lines().filter(|line| line.contains("cut off")));
+    assert!(matches!(cut_off[..], [row] if row.contains(" n4 ")) && screen.contains("no vote to spare"), "{screen}");
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn a_small_screen_keeps_the_leader_and_the_node_that_is_down() {
     }
     console.lose(13);
     console.enter("sort name");
-    for (keys, row) in [("", "{}  "), ("\t\t\t", "│ {}"), ("2", " {}")] {
+    for (keys, row) in [("", "{}  "), ("\t\t", "│ {}"), ("2", " {}")] {
         for key in keys.chars() {
             console.press(if key == '\t' { KeyCode::Tab } else { KeyCode::Char(key) });
         }
@@ -300,7 +300,7 @@ fn a_new_filter_removes_the_marks() {
     let mut console = with_queues(&[("mail", 30), ("reports", 200)]);
     console.keys("a");
     console.enter("filter rep");
-    assert_eq!(acts(console.keys("Py")), [run(1, "pause reports")]);
+    assert_eq!(console.confirmed("P"), [run(2, "pause reports")]);
 }
 
 #[test]

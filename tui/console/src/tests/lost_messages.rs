@@ -149,7 +149,7 @@ fn a_removed_node_is_shown_as_gone_and_not_as_down() {
     let screen = text(&console.model, 120, 40);
     let row = screen.lines().find(|l| l.contains(" n5 ")).unwrap_or_default();
     assert!(row.contains("gone") && row.contains("left the cluster") && !row.contains("down"), "{screen}");
-    assert!(screen.lines().next().is_some_and(|l| l.ends_with("● LIVE")), "all members are live: {screen}");
+    assert!(screen.lines().next().is_some_and(|l| l.contains("● LIVE as of")), "all members are live: {screen}");
     assert!(console.model.redraw_after().is_none(), "the console waits for no node");
     assert_eq!(console.model.live.outages.newest().count(), 0, "a removal is no outage");
     // A member that cannot be reached is down.

@@ -29,7 +29,7 @@ use crate::{
 /// Runs a scenario to its end, and shows the stage.
 fn staged(text: &str, seed: u64) -> Console {
     let mut console = Console::new(simulation::of_scenario(Scenario::parse(text).unwrap(), seed, String::new()));
-    console.type_keys("vLL");
+    console.type_keys("LL");
     console.model.toast = None;
     console
 }
@@ -135,7 +135,12 @@ fn panes_and_nodes_keep_their_places_whatever_happens() {
                     places(&consoles[0].model, width, height),
                     "{screen}"
                 );
-                assert!(["Logs", "waiting", "follower"].iter().all(|word| screen.contains(word)), "{screen}");
+                assert!(
+                    [if layout == "v" { "Logs" } else { "Queues" }, "waiting", "follower"]
+                        .iter()
+                        .all(|word| screen.contains(word)),
+                    "{screen}"
+                );
             }
         }
     }

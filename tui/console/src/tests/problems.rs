@@ -1,14 +1,17 @@
 //! The diagnosis of a whole cluster, its pane, and where its problems lead.
 
 use crossterm::event::KeyCode;
-use raftdeck_control::cluster::diagnosis::{Finding, Kind, Severity, to_json};
+use raftdeck_control::{
+    cluster::diagnosis::{Finding, Kind, Severity, to_json},
+    read::limits::wait_row,
+};
 use raftdeck_shared::wire::{self, LinkState, Problem, ProblemCause};
 
 use super::{
     fixture::{TestConsole, UNIX_MS, set_link, status},
     screens::{buffer, snapshot},
 };
-use crate::style::theme::Tone;
+use crate::{lists::throttled, model::listing::Part, style::theme::Tone};
 
 const NO_ANSWER: Kind = Kind::Cause(ProblemCause::NoAnswer);
 
@@ -122,4 +125,27 @@ fn enter_leads_to_the_object_of_a_problem() {
 fn a_hanging_disk_explains_that_its_node_has_no_leader() {
     let console = reporting(vec![problem(Kind::CutOff, 3, "cut off"), problem(Kind::SlowDisk, 3, "disk hangs")]);
     assert_eq!(outline(&console), ["n3 slow_disk +1"]);
+}
+
+#[test]
+fn the_fix_for_failed_jobs_opens_their_error_groups() {
+    for kind in [Kind::HandlerFailing, Kind::JobsDiscarded] {
+        let mut console = reporting(vec![of_queue(kind, "fails")]);
+        console.keys("!f");
+        assert!(console.model.dialog.is_none());
+        assert_eq!(console.model.list().unwrap().name, "errors");
+        assert_eq!(console.model.filter().unwrap().text, "queue:default handler:send_mail");
+    }
+}
+
+#[test]
+fn held_keys_lead_to_the_jobs_of_exactly_their_queue_and_key() {
+    let mut console = reporting(vec![of_queue(Kind::HeldByKeys, "held")]);
+    console.keys("!");
+    console.press(KeyCode::Enter);
+    let wait = |queue: &str| wait_row(&wire::Wait { queue: queue.into(), key: "a*, b".into(), ..Default::default() });
+    console.answer(&throttled::LIST, Part::Rows, ["default-2", "Default", "default"].into_iter().map(wait).collect());
+    assert_eq!(console.model.listed(&throttled::LIST).len(), 1);
+    console.press(KeyCode::Enter);
+    assert_eq!(console.model.filter().unwrap().text, r#"queue:default key:"a*, b""#);
 }

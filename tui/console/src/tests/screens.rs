@@ -375,7 +375,9 @@ fn the_mono_theme_has_no_colours_and_shows_the_cursor() {
 
 #[test]
 fn log_cells_have_the_colour_of_their_term_where_the_logs_differ() {
-    let model = split().model;
+    let mut console = split();
+    console.keys("v");
+    let model = console.model;
     let buffer = buffer(&model, 120, 40);
     let screen = text(&model, 120, 40);
     let title = screen.lines().position(|line| line.contains(" Logs ")).unwrap() as u16;
@@ -444,10 +446,12 @@ fn a_slow_disk_is_visible_in_every_size() {
     console.status(wire::NodeStatus { commit_latency: latency(14_000), fsync_latency: latency(900), ..status(2) });
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {
         let screen = text(&console.model, width, height);
-        let row = screen.lines().find(|line| line.contains(" n3    follower")).expect("a row");
-        assert!(row.contains("slow disk") && (width == 80 || row.contains("212ms")), "{screen}");
-        assert!(screen.lines().take(2).any(|header| header.contains("p99 14ms")), "{screen}");
+        let row = screen.lines().find(|line| line.contains(" n3     follower")).expect("a row");
+        assert!(row.contains("slow disk"), "{screen}");
+        assert!(width == 80 || screen.lines().next().unwrap().contains("p99 14ms"), "{screen}");
     }
+    console.keys("z");
+    assert!(console.draw(120, 40).contains("212ms"));
 }
 
 /// A long time after n4 was cut off, its conflicting entries are still on the screen.
@@ -467,10 +471,12 @@ fn the_logs_keep_the_place_where_they_part() {
             });
         }
     }
+    assert!(console.draw(80, 24).contains("2 in conflict"));
+    console.press(KeyCode::Tab);
     let screen = text(&console.model, 80, 24);
-    let n4 = screen.lines().find(|line| line.contains("│ n4       B")).expect("the log of n4");
+    let n4 = screen.lines().find(|line| line.contains("│ n4 B")).expect("the log of n4");
     assert!(n4.contains("(6) !6! !6!"), "{screen}");
-    let leader = screen.lines().find(|line| line.contains("│ n2 n1 n3 ★")).expect("the log of n2");
+    let leader = screen.lines().find(|line| line.contains("│ n2 ★")).expect("the log of n2");
     assert!(
         leader.contains("[7] [7] [7] ... [7]") && leader.trim_end_matches([' ', '│']).ends_with("[7]  ·"),
         "{screen}"
@@ -487,7 +493,7 @@ fn the_list_of_nodes_scrolls_to_the_cursor() {
 }
 
 #[test]
-fn the_timeline_marks_a_restart_with_r() {
+fn the_timeline_marks_a_restart() {
     let mut console = TestConsole::healthy();
     console.run_ms = 5_000;
     console.tell(Body::Tick);
@@ -495,8 +501,8 @@ fn the_timeline_marks_a_restart_with_r() {
     console.run_ms = 10_000;
     console.tell(Body::Tick);
     let screen = text(&console.model, 120, 40);
-    let faults = screen.lines().find(|line| line.contains(" faults ")).unwrap();
-    assert!(faults.contains('R') && !faults.contains('H'), "{faults}");
+    let faults = screen.lines().find(|line| line.contains(" -1m ")).unwrap();
+    assert!(faults.contains("restart") && !faults.contains("healed"), "{faults}");
 }
 
 #[test]
@@ -515,15 +521,5 @@ fn the_last_term_is_shown_while_all_nodes_are_down() {
     for (width, height) in [(120, 40), (40, 10)] {
         let screen = text(&console.model, width, height);
         assert!(screen.contains(" T7 ") && !screen.contains("T0"), "{screen}");
-    }
-}
-
-#[test]
-fn the_help_explains_every_mark_of_the_timeline() {
-    let mut console = TestConsole::healthy();
-    console.keys("?");
-    let screen = text(&console.model, 120, 40);
-    for mark in ["K kill", "╳ fault", "H healed", "R restart", "E election", "✗ a node lost", "? no leader"] {
-        assert!(screen.contains(mark), "{mark}\n{screen}");
     }
 }

@@ -45,7 +45,7 @@ struct Object {
 }
 
 /// Makes the row of an object as the source of its list does.
-fn object(list: &str, console: &TestConsole, number: usize, name: &str) -> Object {
+fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: &str) -> Object {
     let id = number as u64 + 1;
     let own = name.to_owned();
     let known = |list: &List, id: &str| console.model.listed(list).rows().find(|row| row.id == id).unwrap().clone();
@@ -60,13 +60,12 @@ fn object(list: &str, console: &TestConsole, number: usize, name: &str) -> Objec
             (jobs::row(&wire::Job { id, error: own, state: state.into(), ..Default::default() }, 0), id.to_string())
         }
         "errors" => {
-            let group = wire::JobGroup {
-                state: wire::JobState::Discarded.into(),
-                handler: "h".into(),
-                pattern: own,
-                ..Default::default()
+            let (state, word) = match action {
+                "cancel-group" => (wire::JobState::Retryable, "retryable"),
+                _ => (wire::JobState::Discarded, "discarded"),
             };
-            (errors::row(&group, &Default::default()).unwrap(), format!("state:discarded handler:h cause:{name}"))
+            let group = wire::JobGroup { state: state.into(), handler: "h".into(), pattern: own, ..Default::default() };
+            (errors::row(&group, &Default::default()).unwrap(), format!("state:{word} handler:h cause:{name}"))
         }
         "queues" => (
             Queue::of_status(&wire::QueueStatus { name: own.clone(), paused: id == 2, ..Default::default() }, None, 0)
@@ -151,7 +150,11 @@ impl Session {
                 console.lose(node);
             }
         }
-        let objects = names.iter().enumerate().map(|(number, name)| object(place, &console, number, name)).collect();
+        let objects = names
+            .iter()
+            .enumerate()
+            .map(|(number, name)| object(place, binding.name, &console, number, name))
+            .collect();
         let list = if let When::List(list) = binding.when { Some(list) } else { None };
         let mut session = Session { console, list, objects, filter: "", marked: BTreeSet::new(), is_all: false };
         let mut effects = session.console.enter(place);
@@ -182,6 +185,10 @@ impl Session {
                     open.extend(self.console.tell(Body::Table(list.name, part, request.query, Ok(table.into()))));
                 }
                 Effect::Bind { act, commands } => open.extend(self.console.tell(Body::Bound(act, Ok(commands)))),
+                Effect::Run { ref command, .. } => {
+                    assert_is_as_its_words(&self.console, command);
+                    others.push(effect);
+                }
                 other => others.push(other),
             }
         }
@@ -235,10 +242,18 @@ impl Session {
 
     /// The objects that the words of a command mean.
     fn meant(&self, words: &[String]) -> Vec<String> {
-        if self.is_all && words[1..] == ["--query", self.filter] {
+        // A query begins with the states to which its action applies.
+        let conditions = match words {
+            [_, option, query] if option == "--query" => query.split_once(' ').map(|(_, conditions)| conditions),
+            _ => None,
+        };
+        if let Some(queue) = conditions.and_then(|conditions| conditions.strip_prefix("queue:")) {
+            return vec![queue.to_owned()];
+        }
+        if self.is_all && conditions == Some(self.filter) {
             return self.matching().map(|object| object.argument.clone()).collect();
         }
-        let arguments = words.iter().flat_map(|word| word.trim_start_matches("--queue=").split(','));
+        let arguments = words.iter().flat_map(|word| word.split(','));
         arguments.filter(|word| self.objects.iter().any(|object| object.argument == *word)).map(str::to_owned).collect()
     }
 
@@ -279,7 +294,7 @@ fn capacity(binding: &Binding) -> Option<usize> {
         Action::OnNodes(operation) | Action::OnRows(Does::Apply(operation)) => Some(match operation.arity {
             Arity::One => 1,
             // A cut needs another side.
-            Arity::Joined => OBJECTS - 1,
+            Arity::Together if operation.verb() == "cut" => OBJECTS - 1,
             Arity::Each | Arity::Together => OBJECTS,
         }),
         Action::OnRows(Does::Stop) => Some(OBJECTS),
@@ -332,7 +347,7 @@ fn nothing_is_marked_if_not_all_rows_can_be() {
     let mut console = TestConsole::healthy();
     console.enter("keys");
     let page =
-        || Table { next: Some("b".into()), ..Table::from_iter([object("keys", &TestConsole::new(1), 0, "a").row]) };
+        || Table { next: Some("b".into()), ..Table::from_iter([object("keys", "", &TestConsole::new(1), 0, "a").row]) };
     console.answer(&lists::keys::LIST, Part::Rows, page());
     console.keys("a");
     console.answer(&lists::keys::LIST, Part::Marks, page());
@@ -370,5 +385,14 @@ fn the_word_leader_means_the_node_that_led_when_it_was_typed() {
 fn each_list_of_the_cluster_is_a_command_of_the_same_name() {
     for list in lists::ALL.iter().filter(|list| list.name != "commands") {
         assert!(super::fixture::VERBS.named(list.name).is_some_and(|verb| !verb.changes_cluster()), "{}", list.name);
+    }
+}
+
+/// A command is built as a value, and the operator copies its words. The tests of a selection compare those of queries.
+fn assert_is_as_its_words(console: &TestConsole, command: &raftdeck_control::commands::Command) {
+    let words = Vec::from_iter(command.words().iter().map(String::as_str));
+    let parsed = console.model.verbs.parse(&words).unwrap();
+    if !words.contains(&"--query") {
+        assert_eq!(format!("{parsed:?}"), format!("{command:?}"));
     }
 }

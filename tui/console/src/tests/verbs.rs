@@ -1,7 +1,10 @@
 //! The verbs of the command line after `:`.
 
+use std::time::Duration;
+
 use crossterm::event::KeyCode;
 use raftdeck_control::commands::Runs;
+use raftdeck_shared::ids::GroupId;
 
 use super::fixture::{TestConsole, VERBS, acts, run, toast};
 use crate::model::{
@@ -59,6 +62,26 @@ fn every_verb_runs_or_says_why_not() {
         verbs.iter().all(|verb| verb.name == "keys" || names.iter().any(|name| name == verb.name)),
         "the table has a verb too many"
     );
+}
+
+#[test]
+fn an_adjusted_command_is_the_one_that_its_words_mean() {
+    let verbs = TestConsole::healthy().model.verbs;
+    for verb in verbs.iter().filter(|verb| !matches!(verb.runs, Runs::InShellOnly(_)) && verb.name != "keys") {
+        let line = EXAMPLES.split("; ").find(|line| line.starts_with(&format!("{} ", verb.name))).unwrap_or(verb.name);
+        let mut command = verbs.parse(&Vec::from_iter(line.split(' '))).unwrap();
+        for number in [2, 3] {
+            command.default_to_group(GroupId(number));
+            command.set_duration(Duration::from_secs(number));
+            command.force();
+        }
+        let words = Vec::from_iter(command.words().iter().map(String::as_str));
+        let (parser, _) = verbs.find(verb.name.split(' ')).unwrap();
+        let acts_on_one_group =
+            parser.get_arguments().any(|option| option.get_id() == "group" && option.is_global_set());
+        assert_eq!(words.ends_with(&["--group", "2"]), acts_on_one_group, "{line}");
+        assert_eq!(format!("{:?}", verbs.parse(&words).unwrap()), format!("{command:?}"));
+    }
 }
 
 #[test]
@@ -217,7 +240,7 @@ fn a_kill_promises_a_restart_only_for_local_nodes() {
         let mut console = TestConsole::healthy();
         console.model.is_local = is_local;
         console.keys("K");
-        assert_eq!(console.draw(80, 24).contains("restart the node (r)"), is_local);
+        assert_eq!(console.draw(80, 24).contains("restart n1"), is_local);
     }
 }
 

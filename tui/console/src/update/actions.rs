@@ -71,6 +71,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Heal => return commands::ask_words(model, &["heal"]),
         Action::ShowTab => return commands::tab(model, false),
         Action::CloseTab => return commands::tab(model, true),
+        Action::Form(spec) if *spec == form::SUBMIT && model.is_throwaway => return commands::submit_sample(model),
         Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_stage() => {
             commands::open_submit_to_node(model)?;
         }
@@ -83,6 +84,8 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             let text = model.filter().map_or_else(String::new, |filter| format!("{} ", filter.text.trim_end()));
             model.dialog = Some(Dialog::Filter(Field::new(&text)));
         }
+        Action::Go(View::Cluster) => picture::open_overview(model),
+        Action::Picture => picture::open(model),
         Action::Go(view) => navigation::go(model, view),
         Action::List(list) => rows::show(model, list),
         Action::Open => return navigation::open(model),
@@ -136,6 +139,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Theme => {
             let at = Theme::ALL.iter().position(|theme| *theme == model.skin.theme).unwrap_or_default();
             model.skin.theme = Theme::ALL[(at + 1) % Theme::ALL.len()];
+            model.skin.has_own_background = true;
             model.notify(Tone::Plain, format!("theme {}", model.skin.theme.name()));
         }
     }

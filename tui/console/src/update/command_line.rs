@@ -43,7 +43,7 @@ pub(crate) fn hints(model: &Model, line: &str) -> Hints {
     };
     let words = match name {
         "node" | "log" => model.names("node"),
-        "group" => model.live.groups().iter().map(|group| group.id.to_string()).collect(),
+        "group" => model.live.listed_groups().iter().map(|group| group.id.to_string()).collect(),
         "until" => Stop::NAMED.map(|stop| stop.name.to_owned()).into(),
         "theme" => Theme::ALL.map(|theme| theme.name().to_owned()).into(),
         "context" => model.contexts.clone(),

@@ -4,18 +4,19 @@
 //! Invariants:
 //! - if a command would be refused, the operator sees why instead of a question;
 //! - a question that reads the cluster takes no yes before it shows what it has read, and the yes runs the bound command;
-//! - a command that takes the quorum away is never one key press: its name has to be typed.
+//! - a command that takes the quorum away is never one key press: its name has to be typed. Only the faults of a
+//!   throwaway cluster are exempt.
 
 use raftdeck_control::{
     commands::{
-        Cluster, Command, Impact, Node, Preview, Runs, Shown,
-        operation::{Operation, Origin, only},
+        Cluster, Command, Impact, Node, Preview, Risk, Runs, Shown,
+        operation::{Operation, only},
     },
     failure::Failure,
     submission::Step,
     text::{count, shell_line},
 };
-use raftdeck_shared::ids::GroupId;
+use raftdeck_scenario::action::ActionKind;
 
 use super::{feeds, rows, targets};
 use crate::{
@@ -27,7 +28,6 @@ use crate::{
     model::{
         Button, Confirm, Dialog, Model, Pending, Source,
         form::{self, Form},
-        listing::Part,
         msg::{ActId, Effect},
         view::View,
     },
@@ -48,34 +48,19 @@ const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 /// The cluster as the console sees it now.
 pub(crate) fn cluster(model: &Model) -> Cluster {
     let world = &model.live;
-    let overview = world.overview();
     let node = |node: &node::Node| Node {
         id: node.id,
         name: node.name.clone(),
         api: node.api.clone(),
         takes_faults: node.live_status().map(|status| status.faults_enabled),
-    };
-    let timeouts = world.nodes.iter().filter_map(node::Node::last_status).map(|status| status.election_timeout_ms);
-    let live = world.nodes.iter().filter_map(node::Node::live_status);
-    let groups = world.groups();
-    // As on the command line, these two are those of the first group.
-    let (leader, network) = match groups.first() {
-        Some(first) => (first.leader, first.network.clone()),
-        None => (overview.leader.and_then(|slot| world.node(slot)?.id), overview.network),
+        refusal: None,
     };
     Cluster {
         nodes: world.nodes.iter().map(node).collect(),
-        leader,
-        network,
-        groups,
+        health: world.health().clone(),
         shown_group: Some(world.group()),
-        faults: live.flat_map(|status| Cluster::faults_of(status.node, &status.faults)).collect(),
-        election_timeout_ms: timeouts.max().unwrap_or_default(),
         is_local: model.is_local,
-        queues: model
-            .answer(&lists::queues::LIST, Part::Rows)
-            .map_or(world.queues(), |(table, _)| &table.queues)
-            .to_vec(),
+        stopped: std::collections::BTreeSet::new(),
     }
 }
 
@@ -95,10 +80,35 @@ fn prepare(model: &Model, cluster: &Cluster, command: Command) -> Result<Command
     let mut command = command.with_leader(cluster, Some(model.live.group()))?;
     command.default_to_group(model.live.group());
     command.check_in_console(cluster)?;
-    if command.preview(cluster)?.is_some_and(|preview| preview.loses_quorum) {
-        command.force();
+    check_plan(command, cluster)
+}
+
+/// Fails if the plan is refused. The phrase that the operator types for the loss of the quorum takes the place of `--force`.
+fn check_plan(command: Command, cluster: &Cluster) -> Result<Command, Failure> {
+    if command.changes_cluster() {
+        let mut forced = command.clone();
+        forced.force();
+        if matches!(forced.preview(cluster), Ok(Some(preview)) if preview.loses_quorum) {
+            return Ok(forced);
+        }
     }
+    command.preview(cluster)?;
     Ok(command)
+}
+
+fn needs_confirmation(model: &Model, command: &Command, cluster: &Cluster) -> bool {
+    let is_experiment = matches!(
+        command.verb.impact,
+        Impact::Changes(ActionKind::Kill | ActionKind::Fault | ActionKind::Repair | ActionKind::Start)
+    );
+    if model.is_throwaway && is_experiment {
+        return false;
+    }
+    match command.risk() {
+        Risk::ReadOnly => false,
+        Risk::Harmless => matches!(command.preview(cluster), Ok(Some(preview)) if !preview.warnings.is_empty()),
+        Risk::Ordinary => true,
+    }
 }
 
 /// Asks the operator about commands of one kind, or runs them at once if they take nothing away. Fails if one would be refused.
@@ -107,7 +117,7 @@ pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> R
     let prepared: Result<Vec<Command>, Failure> =
         all.into_iter().map(|command| prepare(model, &cluster, command)).collect();
     let all = prepared.map_err(|failure| failure.message().to_owned())?;
-    if !all.iter().any(Command::asks) {
+    if !all.iter().any(|command| needs_confirmation(model, command, &cluster)) {
         return Ok(start(model, all, form.as_ref()));
     }
     Ok(open_confirmation(model, all, form))
@@ -121,7 +131,7 @@ pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Ve
 }
 
 fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
-    let reads_first = all.iter().any(Command::needs_binding);
+    let reads_first = all.iter().any(Command::lacks_facts);
     let binding = reads_first.then(|| model.next_act());
     let effects = Vec::from_iter(binding.map(|act| Effect::Bind { act, commands: all.clone() }));
     let command = all.remove(0);
@@ -141,11 +151,14 @@ pub(crate) fn binding(model: &Model) -> Option<ActId> {
 
 /// Puts the bound commands into their question, or closes it with the reason. An answer to an earlier question is dropped.
 pub(crate) fn bound(model: &mut Model, act: ActId, bound: Result<Vec<Command>, String>) {
+    let cluster = cluster(model);
     let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return };
     if confirm.binding != Some(act) {
         return;
     }
-    match bound {
+    let check = |command| check_plan(command, &cluster).map_err(|failure| failure.message().to_owned());
+    let checked: Result<Vec<Command>, String> = bound.and_then(|all| all.into_iter().map(check).collect());
+    match checked {
         Ok(mut all) => {
             confirm.command = all.remove(0);
             confirm.more = all;
@@ -171,8 +184,11 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
         {
             let title = if command.has_private_title() { command.verb.name.to_owned() } else { command.title() };
             model.add_fact(Fact::Did { text: clean(&format!("YOU {title}")), action });
+            if action == ActionKind::Kill {
+                model.killed.extend(title.split([' ', ',']).filter_map(|word| model.live.called(word)));
+            }
         }
-        model.same_as = command.line(&model.flags);
+        model.same_as = command.bound_line(&cluster, &model.flags);
         let pending = Pending {
             title: clean(&command.title()),
             is_private: command.has_private_title(),
@@ -309,9 +325,8 @@ pub(crate) fn check_live(model: &Model, name: &str) -> Result<(), String> {
 
 /// Asks about an operation on the chosen rows.
 pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effect>, String> {
-    let group = model.live.selected.filter(|group| *group != GroupId::FIRST);
-    let origin = Origin { verbs: &model.verbs, cluster: &cluster(model), group };
-    let commands = operation.commands(&targets::rows(model)?, origin)?;
+    let commands = operation.commands(&targets::rows(model)?, &model.verbs, &cluster(model));
+    let commands = commands.map_err(|failure| failure.message().to_owned())?;
     ask(model, commands, None)
 }
 
@@ -361,6 +376,16 @@ pub(crate) fn open_form(
     let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
     model.dialog = Some(Dialog::Form(form));
     Ok(())
+}
+
+/// Submits a sample job. In the picture, it goes to the selected node.
+pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
+    const SAMPLE: [&str; 3] = ["submit", "echo", "hello"];
+    if model.view == View::Cluster && model.is_stage() {
+        let node = only("submit", &targets::nodes(model))?.name.clone();
+        return ask_words(model, &[&SAMPLE[..], &["--node", &node]].concat());
+    }
+    ask_words(model, &SAMPLE)
 }
 
 /// Opens the form of a job for the selected node. Enter alone submits one that any cluster can run.

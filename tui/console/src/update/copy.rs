@@ -2,7 +2,7 @@
 
 use raftdeck_control::text::values::shell_line;
 
-use super::targets;
+use super::{commands, targets};
 use crate::{
     lists::row::{Row, Value},
     model::{Dialog, Model, msg::Effect, view::View},
@@ -28,8 +28,9 @@ fn text(model: &Model) -> Option<String> {
     let log = &model.browse.log;
     match (&model.dialog, model.view) {
         (Some(Dialog::Confirm(confirm)), _) => {
+            let cluster = commands::cluster(model);
             let all = [&confirm.command].into_iter().chain(&confirm.more);
-            Some(Vec::from_iter(all.map(|command| command.line(&model.flags))).join("; "))
+            Some(Vec::from_iter(all.map(|command| command.bound_line(&cluster, &model.flags))).join("; "))
         }
         _ if model.list().is_some() => {
             Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| of_row(model, row))).join("\n"))

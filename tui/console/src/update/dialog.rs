@@ -3,7 +3,7 @@
 //! `y` answers a question with yes, and `n` with no. The focus starts on Cancel. If the question asks for a phrase, these are letters of
 //! it, and Enter does nothing until the phrase is right.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_control::commands::Preview;
@@ -161,7 +161,12 @@ pub(crate) fn press(model: &mut Model, button: Button) -> Vec<Effect> {
 }
 
 fn confirmed(model: &mut Model, Confirm { command, more, form, .. }: Confirm) -> Vec<Effect> {
-    commands::start(model, [vec![command], more].concat(), form.as_ref())
+    let cluster = Arc::new(commands::cluster(model));
+    let mut all = [vec![command], more].concat();
+    for command in &mut all {
+        command.confirm(Arc::clone(&cluster));
+    }
+    commands::start(model, all, form.as_ref())
 }
 
 fn cancelled(model: &mut Model) -> Vec<Effect> {

@@ -21,7 +21,6 @@ use crate::{
     world::{
         World,
         fact::{Fact, Slot},
-        overview,
     },
 };
 
@@ -123,10 +122,10 @@ fn routes(world: &World) -> Routes {
         api: node.api.clone(),
         answers: node.live(),
     });
-    let best = overview::most_applied(&world.nodes, overview::leader(&world.nodes)).map(|status| status.id());
+    let best = world.most_applied().map(|status| status.id());
     let any = || world.nodes.iter().find(|node| node.live())?.id;
     let best = best.filter(|id| world.by_id(*id).is_some_and(|node| node.live())).or_else(any);
-    Routes::new(nodes.collect(), &world.groups(), best)
+    Routes::new(nodes.collect(), world.health(), best)
 }
 
 fn log(model: &mut Model) -> Option<Effect> {

@@ -18,7 +18,7 @@ pub(crate) fn step(model: &mut Model, by: isize) -> Result<(), String> {
 
 /// Selects a group by its name or number.
 pub(crate) fn select_named(model: &mut Model, word: &str) -> Result<(), String> {
-    let last = model.live.groups().last().ok_or_else(|| none(model))?.id;
+    let last = model.live.listed_groups().last().ok_or_else(|| none(model))?.id;
     let id = word.strip_prefix('g').unwrap_or(word).parse().ok().filter(|id| (1..=last.0).contains(id));
     select(model, GroupId(id.ok_or_else(|| format!("no group {word:?}: the cluster has g1 to {last}"))?))
 }

@@ -68,6 +68,7 @@ pub(crate) fn show(model: &mut Model, at: usize) {
     let (at_ms, replays, look) = (page.at_ms, page.replays, page.look.clone());
     if let Some((view, pane, nodes)) = look {
         model.view = view;
+        model.is_layout_switched = false;
         model.focus = pane.unwrap_or_default();
         let first = model.live.nodes.iter().position(|node| node.id.is_some_and(|id| nodes.contains(&id)));
         model.cursor = first.unwrap_or(model.cursor);
@@ -190,12 +191,12 @@ pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
         _ => false,
     };
     Some(match event.code {
-        KeyCode::Char(' ') => next(model),
+        KeyCode::Char(' ') | KeyCode::PageDown => next(model),
         KeyCode::Char(letter) if is_choice(letter) => {
             lesson.guess = Some(letter);
             Vec::new()
         }
-        KeyCode::Backspace | KeyCode::Char('b') => {
+        KeyCode::Backspace | KeyCode::PageUp | KeyCode::Char('b') => {
             if let Some(before) = lesson.at.and_then(|at| at.checked_sub(1)) {
                 show(model, before);
             }

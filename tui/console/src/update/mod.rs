@@ -34,10 +34,7 @@ use crate::{
         view::View,
     },
     style::{text::clean, theme::Tone},
-    world::{
-        fact::{Fact, NodeMsg, Slot},
-        overview,
-    },
+    world::fact::{Fact, NodeMsg, Slot},
 };
 
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
@@ -45,7 +42,12 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let followed = commands::followed(model);
     let binding = commands::binding(model);
     let is_answer = matches!(msg.body, Body::Bound(..));
+    let warning_in_past = model.toast.clone().filter(|toast| toast.tone == Tone::Warn && model.playback.is_some());
     let mut effects = take(model, msg);
+    // A warning such as "press L first" ends with the return to the present.
+    if model.playback.is_none() && model.toast == warning_in_past {
+        model.toast = None;
+    }
     model.is_replay_shown &= model.playback.is_some();
     if !is_answer && commands::binding(model) != binding {
         effects.extend(binding.map(Effect::Stop));
@@ -85,7 +87,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
     }
     playback::advance(model);
     if !model.is_cursor_placed
-        && let Some(leader) = overview::leader(&model.shown().nodes)
+        && let Some(leader) = model.shown().leader()
     {
         (model.cursor, model.is_cursor_placed) = (leader.0, true);
     }
@@ -132,6 +134,9 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
         return Vec::new();
     }
     let is_first = matches!(news, NodeMsg::Snapshot(_));
+    if is_first {
+        model.killed.remove(&slot);
+    }
     let mut caller = None;
     let status = match &mut news {
         NodeMsg::Snapshot(status) | NodeMsg::Status(status) => {

@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 
 use raftdeck_shared::ids::Index;
+use raftdeck_types::ordered::Order as _;
+use ratatui::layout::Rect;
 
 use super::{groups, playback, rows};
 use crate::{
@@ -56,20 +58,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
         View::Cluster if model.focus == Pane::Groups => {
             return groups::step(model, by).unwrap_or_else(|why| model.notify(Tone::Warn, why));
         }
-        View::Cluster => {
-            let world = model.shown();
-            let mut rows = model.order.of(world, &world.overview());
-            rows.retain(|slot| !model.is_stage() || world.has_replica(&world.nodes[slot.0]));
-            let at = rows.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
-            // In the picture, the nodes stand in a ring.
-            let to = if model.is_stage() && matches!(by, -1 | 1) {
-                (at + rows.len()).saturating_add_signed(by) % rows.len().max(1)
-            } else {
-                at.saturating_add_signed(by).min(rows.len().saturating_sub(1))
-            };
-            model.cursor = rows.get(to).map_or(0, |slot| slot.0);
-            return;
-        }
+        View::Cluster => return move_among_nodes(model, by, |card| (card.y, card.x)),
         View::Messages => {
             let held = scrolled(&messages::rows(model), model.browse.message, by, |row| row.stamp());
             model.browse.message = held;
@@ -101,6 +90,21 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
     model.browse.rows.insert(view, row);
 }
 
+/// Moves the cursor to another node. In the picture, their order is that of `place`, so the cursor never moves against an arrow.
+fn move_among_nodes(model: &mut Model, by: isize, place: fn(Rect) -> (u16, u16)) {
+    let world = model.shown();
+    let mut slots = model.order.of(world, &world.overview());
+    if model.is_stage() {
+        let cards = &model.last_frame.cards;
+        let place_of = |slot: &Slot| cards.iter().find(|(_, own)| own == slot).map(|(card, _)| place(*card));
+        slots.retain(|slot| world.has_replica(&world.nodes[slot.0]) && (cards.is_empty() || place_of(slot).is_some()));
+        slots.order_by_key(place_of);
+    }
+    let at = slots.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
+    let to = at.saturating_add_signed(by).min(slots.len().saturating_sub(1));
+    model.cursor = slots.get(to).map_or(0, |slot| slot.0);
+}
+
 /// Moves by rows; in the logs pane, by twice as many entries.
 pub(crate) fn page(model: &mut Model, by: isize) {
     match (model.view, model.focus) {
@@ -114,7 +118,7 @@ pub(crate) fn sideways(model: &mut Model, way: Direction) {
     if model.playback.is_some() && (model.view, model.focus) != (View::Cluster, Pane::Logs) {
         playback::step(model, way);
     } else if model.view == View::Cluster && model.focus == Pane::Nodes && model.is_stage() {
-        vertical(model, if way == Direction::Back { -1 } else { 1 });
+        move_among_nodes(model, if way == Direction::Back { -1 } else { 1 }, |card| (card.x, card.y));
     } else if model.view == View::Cluster {
         horizontal(model, if way == Direction::Back { -1 } else { 1 });
     }

@@ -17,6 +17,57 @@ const VERBS_FIRST: [&str; 3] = ["up", "down", "suspend"];
 
 const HISTORY_MAX: usize = 200;
 
+/// The words by which people look for an action, where its name and its help lack them.
+const SYNONYMS: [(&str, &str); 22] = [
+    ("cut", "partition isolate disconnect network split brain"),
+    ("cut-one-way", "partition asymmetric network"),
+    ("heal", "partition reconnect repair undo fix"),
+    ("kill", "crash stop failover"),
+    ("restart", "revive reboot recover"),
+    ("submit", "enqueue send create new"),
+    ("link", "latency slow network drop packet"),
+    ("freeze", "hang"),
+    ("transfer", "promote step down failover"),
+    ("filter", "search find grep"),
+    ("cluster", "overview dashboard home"),
+    ("messages", "raft"),
+    ("election", "history elections"),
+    ("log", "logs"),
+    ("schedules", "cron periodic"),
+    ("errors", "dead letter failures"),
+    ("failed", "dead letter"),
+    ("problems", "alerts health wrong"),
+    ("pause", "rewind past history"),
+    ("dump", "screenshot export"),
+    ("theme", "colors colours background"),
+    ("quit", "exit leave"),
+];
+
+/// How an entry matches the typed text, from the worst to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Match {
+    Help,
+    LettersOfName(i32),
+    Synonym,
+    StartOfName(i32),
+}
+
+fn find(typed: &str, entry: &Entry<'_>) -> Option<Match> {
+    let typed = typed.trim().to_lowercase();
+    let has_all_words = |text: &str| {
+        typed
+            .split_whitespace()
+            .all(|wanted| text.split(|c: char| !c.is_alphanumeric()).any(|word| word.starts_with(wanted)))
+    };
+    let synonyms = SYNONYMS.iter().find(|(name, _)| *name == entry.name).map_or("", |(_, words)| words);
+    match fuzzy::score(&typed, entry.name) {
+        Some(score) if entry.name.starts_with(&typed) => Some(Match::StartOfName(score)),
+        _ if has_all_words(synonyms) => Some(Match::Synonym),
+        Some(score) => Some(Match::LettersOfName(score)),
+        None => has_all_words(&format!("{} {synonyms}", entry.help.to_lowercase())).then_some(Match::Help),
+    }
+}
+
 /// An action with its row of the key table, or the first word of a command line.
 #[derive(Debug)]
 pub(crate) struct Entry<'a> {
@@ -50,11 +101,8 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
     if typed.trim().is_empty() {
         return all;
     }
-    let score = |entry: &Entry<'_>| {
-        fuzzy::score(&typed, entry.name).map(|score| score + 1000).or_else(|| fuzzy::score(&typed, &entry.help))
-    };
-    all.retain(|entry| score(entry).is_some());
-    all.sort_by_cached_key(|entry| std::cmp::Reverse(score(entry)));
+    all.retain(|entry| find(&typed, entry).is_some());
+    all.sort_by_cached_key(|entry| std::cmp::Reverse(find(&typed, entry)));
     all
 }
 

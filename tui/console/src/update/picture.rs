@@ -22,6 +22,21 @@ pub(crate) fn switch_layout(model: &mut Model) {
     show_picture(model);
 }
 
+pub(crate) fn open(model: &mut Model) {
+    navigation::go(model, View::Cluster);
+    if !model.is_stage() {
+        switch_layout(model);
+    }
+}
+
+pub(crate) fn open_overview(model: &mut Model) {
+    navigation::go(model, View::Cluster);
+    if model.is_stage() {
+        switch_layout(model);
+    }
+    model.focus = Pane::Nodes;
+}
+
 fn show_picture(model: &mut Model) {
     model.focus = Pane::Nodes;
     model.zoom = false;

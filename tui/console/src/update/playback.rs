@@ -59,7 +59,7 @@ pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
 /// Shows the beginning of a simulation.
 pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: Stretch) {
     model.skin.zone = Zone::Utc; // Its time of the day is the time since its start.
-    model.live = World::simulated();
+    model.live = World::default();
     model.history = History::of_simulation(model.live.clone());
     model.source = Source::Simulation(Box::new(Run::new(simulation)));
     take(model, first);

@@ -1,12 +1,14 @@
 //! The keys of every list: cursor, pages, order, and the actions that the list declares.
 
-use raftdeck_control::commands::operation::only;
+use raftdeck_control::{cluster::diagnosis::Finding, commands::operation::only};
+use raftdeck_shared::query::Query;
 
 use super::{commands, feeds, navigation, playback, targets};
 use crate::{
     lists::{
         self,
         declaration::{Does, List},
+        problems::Destination,
         row::Row,
     },
     model::{
@@ -15,7 +17,7 @@ use crate::{
         msg::{ActId, Effect},
         view::View,
     },
-    world::filter::Filter,
+    world::{World, filter::Filter},
 };
 
 /// Shows a list, and gives it the keys.
@@ -153,22 +155,14 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             };
             commands::open_form(model, spec, given)?;
         }
-        Does::Show(name, filter) => {
-            let text = filter(&row.unwrap_or_default()).ok_or_else(none)?;
-            let to = lists::named(name).ok_or_else(none)?;
-            let is_shown = to == list && model.filter().is_some_and(|filter| filter.text == text);
-            model.filters.insert(to.name, Filter::new(if is_shown { "" } else { &text }, &to.filter_fields())?);
-            model.unmark();
-            restart(model, to);
-            show(model, to);
+        Does::JobsOfRow => {
+            let jobs = row.ok_or_else(none)?.jobs.ok_or("no query selects exactly the jobs of this row")?;
+            toggle_jobs(model, list, jobs);
         }
+        Does::JobsInState(state) => toggle_jobs(model, list, Query::default().in_states(&[state])),
         Does::Follow => {
-            let to = lists::named(argument("list")?).ok_or_else(none)?;
-            model.filters.insert(to.name, Filter::new(argument("filter").unwrap_or_default(), &to.filter_fields())?);
-            model.unmark();
-            restart(model, to);
-            model.listing_mut(to).cursor = argument("row").ok().map(str::to_owned);
-            show(model, to);
+            let finding = finding(model.shown(), &row.ok_or_else(none)?)?;
+            jump(model, Destination::of(&finding));
         }
         Does::Node => {
             model.cursor = model.live.called(argument("node")?).ok_or_else(none)?.0;
@@ -183,20 +177,47 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
             navigation::go(model, View::Cluster);
         }
-        Does::Remedy => {
-            let id = only("a remedy", &targets::rows(model)?)?.id.clone();
-            let problems = model.live.problems();
-            let finding = problems
-                .iter()
-                .find(|finding| lists::problems::row_id(finding) == id)
-                .ok_or("this problem has ended")?;
-            let command = finding.command().ok_or_else(|| format!("no command does this: {}", finding.remedy()))?;
-            return commands::ask_about_remedy(model, &command.words());
-        }
+        Does::Remedy => return follow_remedy(model),
         Does::Stop => {
             let stop = |row: &Row| commands::stop(model, ActId(row.id.parse().map_err(|_| none())?));
             return targets::rows(model)?.iter().map(stop).collect();
         }
     }
+    Ok(Vec::new())
+}
+
+fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
+    model.filters.insert(list.name, filter);
+    model.unmark();
+    restart(model, list);
+    model.listing_mut(list).cursor = row;
+    show(model, list);
+}
+
+/// Shows these jobs, or all jobs if these are shown already.
+fn toggle_jobs(model: &mut Model, from: &List, jobs: Query) {
+    let is_shown = *from == lists::jobs::LIST && model.filter().is_some_and(|filter| filter.query == jobs);
+    let filter = if is_shown { Filter::default() } else { Filter::of_query(jobs) };
+    jump(model, Destination::filtered(&lists::jobs::LIST, filter));
+}
+
+/// Returns the problem that a row stands for.
+fn finding(world: &World, row: &Row) -> Result<Finding, String> {
+    let problems = world.problems();
+    let found = problems.iter().find(|finding| lists::problems::row_id(finding) == row.id);
+    found.cloned().ok_or_else(|| "this problem has ended".to_owned())
+}
+
+fn follow_remedy(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let finding = finding(&model.live, only("a remedy", &targets::rows(model)?)?)?;
+    if let Some(command) = finding.command() {
+        return commands::ask_about_remedy(model, &command.words());
+    }
+    let destination = Destination::of(&finding);
+    if *destination.list != lists::errors::LIST {
+        return Err(format!("no command does this: {}", finding.remedy()));
+    }
+    // Only the operator knows which of the errors are mended.
+    jump(model, destination);
     Ok(Vec::new())
 }

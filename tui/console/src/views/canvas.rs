@@ -22,7 +22,7 @@ use crate::{
 
 /// Whether a character is a grapheme of width one: printable ASCII, a dot, an arrow, or a box, block or shape.
 fn fills_one_cell(character: char) -> bool {
-    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}')
+    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '★' | '✓' | '✗')
 }
 
 /// A part of the screen.
@@ -118,10 +118,6 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    pub(super) fn clear(&mut self) {
-        Clear.render(self.area, self.buf);
-    }
-
     /// Draws a frame without a title.
     pub(super) fn border(&mut self, set: border::Set<'_>, tone: Tone) {
         Block::bordered().border_set(set).border_style(self.skin.style(tone)).render(self.area, self.buf);
@@ -186,6 +182,31 @@ impl<'a> Canvas<'a> {
         }
         for (x, joint) in [self.area.left(), self.area.right() - 1].into_iter().zip(self.skin.glyphs.joints) {
             self.buf[(x, self.area.y)].set_symbol(joint);
+        }
+    }
+
+    /// Turns the left corners of the frame that fills this part into joints.
+    pub(super) fn join_to_frame_at_left(&mut self) {
+        if self.area.is_empty() {
+            return;
+        }
+        for (y, joint) in [self.area.top(), self.area.bottom() - 1].into_iter().zip(self.skin.glyphs.dividers) {
+            self.buf[(self.area.x, y)].set_symbol(joint);
+        }
+    }
+
+    /// The places in the first row at which a line between two panes above it ends.
+    pub(super) fn dividers_in_first_row(&self) -> Vec<Position> {
+        let first_row = self.area.positions().take(self.width());
+        first_row.filter(|place| self.buf[*place].symbol() == self.skin.glyphs.dividers[1]).collect()
+    }
+
+    /// Draws such ends again where a plain border has covered them.
+    pub(super) fn restore_dividers(&mut self, places: &[Position]) {
+        for &place in places {
+            if self.buf[place].symbol() == self.skin.glyphs.border.horizontal_top {
+                self.buf[place].set_symbol(self.skin.glyphs.dividers[1]);
+            }
         }
     }
 

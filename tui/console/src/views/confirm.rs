@@ -42,7 +42,7 @@ impl<'a> Text<'a> {
     fn add_effect(&mut self, preview: &Preview) {
         let after = if preview.needs_phrase() { Tone::Bad } else { Tone::Good };
         let note = if preview.hits_leader && !preview.needs_phrase() { Tone::Warn } else { after };
-        for warning in &preview.warnings {
+        for warning in preview.all_warnings().chain(&preview.partial_failure) {
             self.add("warning: ", Tone::Bad, warning);
         }
         self.add("now    ", Tone::Plain, &preview.now);
@@ -128,7 +128,7 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
     }
     if is_alone {
         text.gap();
-        text.add("same as: ", Tone::Dim, &confirm.command.line(&text.model.flags));
+        text.add("same as: ", Tone::Dim, &confirm.command.bound_line(&cluster, &text.model.flags));
     }
     if confirm.command.duration().is_some() {
         text.add("", Tone::Dim, "up, down: change how long it lasts");

@@ -4,7 +4,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 
 use super::canvas::Canvas;
 use crate::{
-    model::{Model, view::View},
+    model::Model,
     style::{
         text::{count, span_us},
         theme::Tone,
@@ -15,9 +15,6 @@ use crate::{
 /// The least height of a view that has room for the large graphs, and the least width of each.
 const HEIGHT_MIN: usize = 16;
 const WIDTH_MIN: usize = 38;
-
-/// A job or two do not fill a graph.
-const SCALE_MIN: u64 = 7;
 
 /// The width of the labels of the vertical axis, and the least distance of those of the time axis.
 const LABEL: usize = 6;
@@ -37,14 +34,6 @@ const GRAPHS: [Graph; 4] = [
     Graph { title: "Discarded/min", metric: Metric::DiscardedPerMinute, unit: 5, label: count },
     Graph { title: "Commit p99", metric: Metric::CommitP99Us, unit: 1000, label: span_us },
 ];
-
-/// Returns the rows of a graph of the waiting jobs, a second to a cell, and its greatest number.
-pub(super) fn graph(model: &Model, cells: usize, rows: usize) -> (Vec<String>, u64) {
-    let world = model.shown();
-    let values = Vec::from_iter(world.depth.until(world.now.run_ms, cells));
-    let peak = values.iter().flatten().copied().max().unwrap_or_default();
-    (bars(model, &values, peak.max(SCALE_MIN), rows), peak)
-}
 
 /// Returns the rows of a bar chart, the upper one first.
 fn bars(model: &Model, values: &[Option<u64>], top: u64, rows: usize) -> Vec<String> {
@@ -83,7 +72,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
 fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let key = model.keys.label("range");
-    let hint = if key.is_empty() || model.view != View::Queues { String::new() } else { format!(" ({key})") };
+    let hint = if key.is_empty() { String::new() } else { format!(" ({key})") };
     let mut canvas = canvas.frame(graph.title, Tone::Dim, &format!("last {}{hint}", model.range.name));
     let cells = canvas.width().saturating_sub(LABEL + 1);
     let values = model.shown().series(graph.metric, model.range.ms, cells);

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     model::{Model, Source, bindings::Action, view::Pane},
     style::{
-        text::{count, fit},
+        text::{count, fit, wrap},
         theme::Tone,
     },
     world::{
@@ -24,36 +24,51 @@ const CHECKS_FROM: usize = 11;
 /// The least width at which the checks say how much they have compared.
 const CHECKS_WIDTH: usize = 70;
 
+/// In the overview, an event keeps its colour for this long.
+const NEWS_MS: u64 = 15_000;
+
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
-    let events = world.wanted(model.every, model.filter());
+    // The overview has only what a person would mention, until the operator turns to this pane.
+    let is_brief = !model.is_stage()
+        && model.focus != Pane::Events
+        && model.filter().is_none()
+        && model.reading.is_none()
+        && !model.every;
+    let events = if is_brief { world.notable_events() } else { world.wanted(model.every, model.filter()) };
     let end = shown(&events, model.reading, |event| event.stamp);
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
     let form = if model.every { "all events" } else { "key events" };
     let (tone, state) = match model.reading {
+        None if is_brief => (Tone::Dim, String::new()),
         None => (Tone::Dim, format!("{filter}{form}, follow {}", skin.glyphs.live)),
         Some(_) => (Tone::You, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
     };
-    let has_checks = canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty();
+    let has_checks = !is_brief && (canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty());
     let mut canvas = canvas.frame(&in_group(model, Pane::Events.title()), tone, &state);
     let width = canvas.width();
     let checks = if has_checks { checks(model, width) } else { Vec::new() };
     let rows = canvas.height().saturating_sub(checks.len());
     if events.is_empty() && model.filter().is_some() {
         canvas.text(0, Tone::Dim, " no matching events (esc clears the filter)");
-    } else if world.events.is_empty() {
+    } else if events.is_empty() {
         canvas.text(
             0,
             Tone::Dim,
             match (world.live(), &model.source) {
+                // The overview says why in its pane of queues, which is wider.
+                (0, _) if is_brief => "",
                 (0, _) if world.refusal().is_some() => " the nodes refuse these credentials",
                 (0, _) => " no node answers yet, retrying; `raftdeck up` starts a local cluster",
                 (_, Source::Cluster) if model.allows(Action::OnNodes(crate::lists::nodes::CUT)) => {
-                    " no events yet: K kills a node, x cuts links, s submits a job"
+                    " no events yet: K kills a node"
                 }
                 _ => " no events yet",
             },
         );
+    }
+    if is_brief {
+        return draw_brief(model, &events, canvas);
     }
     let lines_of = |event: &Event| {
         let stamp = skin.span(Tone::Dim, format!("{:<12} ", time_of(model, event.stamp.at_ms)));
@@ -76,6 +91,34 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     lines.extend(pinned.and_then(|event| lines_of(event).into_iter().next()));
     canvas.lines(lines.into_iter().rev());
     canvas.below(rows).lines(checks);
+}
+
+/// Draws the newest events. Only recent ones have a colour.
+fn draw_brief(model: &Model, events: &[Event], mut canvas: Canvas<'_>) {
+    let skin = &model.skin;
+    let now_ms = model.shown().now.unix_ms;
+    let mut lines = Vec::new();
+    for event in events.iter().rev() {
+        let room = canvas.height() - lines.len();
+        if room == 0 {
+            break;
+        }
+        let at_ms = event.stamp.at_ms;
+        let time = skin.span(Tone::Dim, format!(" {} ", skin.zone.brief(at_ms, now_ms)));
+        let is_news = now_ms.saturating_sub(at_ms) < NEWS_MS && event.tone != Tone::Good;
+        let tone = if is_news { event.tone } else { Tone::Plain };
+        let text = event.text.strip_prefix("console: ").unwrap_or(&event.text);
+        // A long event must not push out all others.
+        let cells = canvas.width().saturating_sub(time.width() + 1);
+        let mut parts = wrap(text, cells);
+        let rest = parts.split_off(parts.len().min(room).min((canvas.height() / 3).max(2)) - 1).join(" ");
+        parts.push(fit(&rest, cells, false));
+        for (at, part) in parts.into_iter().enumerate().rev() {
+            let label = if at == 0 { time.clone() } else { Span::raw(" ".repeat(time.width())) };
+            lines.push(Line::from(vec![label, skin.span(tone, part)]));
+        }
+    }
+    canvas.lines(lines.into_iter().rev());
 }
 
 /// The journals reach back several days, so an old event needs its date.

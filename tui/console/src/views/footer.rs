@@ -1,4 +1,4 @@
-//! The last two lines, the views and the keys that work here; and the message of the console above them.
+//! The last line, with the keys that work here, and the message of the console.
 
 use super::canvas::{Canvas, Line, Span, edited};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
         Dialog, Hit, Model, Source,
         bindings::{Action, Place, When},
         keymap::{Key, Row},
-        view::View,
+        view::{Pane, View},
     },
     style::{
         text::{fit, fold, width},
@@ -18,9 +18,6 @@ use crate::{
 
 /// Most rows of a message.
 const TOAST_ROWS_MAX: usize = 3;
-
-/// The line of a scenario is shown beside the views if it has at least this many cells.
-const SCRIPT_MIN: usize = 16;
 
 /// Draws the message, or what is in progress, into the last rows.
 pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
@@ -45,40 +42,6 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Draws the views, and the line of the scenario that runs. A narrow screen has shorter names, and then leaves some views out.
-pub(super) fn tabs(model: &Model, mut canvas: Canvas<'_>) {
-    let open = if model.view == View::Page { model.list().map_or(View::Page, View::of) } else { model.view };
-    let views =
-        View::ALL.into_iter().filter(|view| *view != View::Placement || model.shown().has_groups() || *view == open);
-    let mut tabs = Vec::from_iter(views.map(|view| (view, model.keys.label(view.name()), view.label())));
-    let total =
-        |tabs: &[(View, String, &str)]| tabs.iter().map(|(_, key, name)| width(key) + name.len() + 2).sum::<usize>();
-    let gap = if total(&tabs) + tabs.len() > canvas.width() { "" } else { " " };
-    for (short, name) in [(View::Messages, "msgs"), (View::Election, "votes")] {
-        if total(&tabs) > canvas.width() {
-            tabs.iter_mut().filter(|(view, ..)| *view == short).for_each(|tab| tab.2 = name);
-        }
-    }
-    for hidden in [View::Placement, View::Log, View::Keys, View::Messages, View::Flow, View::Admin, View::Faults] {
-        if total(&tabs) > canvas.width() && hidden != open {
-            tabs.retain(|(view, ..)| *view != hidden);
-        }
-    }
-    let mut line = Line::default();
-    for (view, key, name) in tabs {
-        let start = line.width();
-        line.push_span(model.skin.span(Tone::Key, format!(" {key} ")));
-        line.extend([model.skin.span(if view == open { Tone::Cursor } else { Tone::Plain }, name), Span::raw(gap)]);
-        canvas.hit(0, start..line.width(), Hit::Action(Action::Go(view)));
-    }
-    let script = &model.shown().script;
-    let room = canvas.width().saturating_sub(line.width() + 4);
-    if !script.is_empty() && room + 4 > SCRIPT_MIN {
-        line.push_span(model.skin.span(Tone::You, format!("  > {}", fit(script, room, false).trim_end())));
-    }
-    canvas.line(0, line);
-}
-
 /// Draws the keys, or the filter that is being typed. If not all keys fit, the last three (command, help, quit) are kept,
 /// and in a list those that open and filter.
 pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
@@ -96,17 +59,10 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         return;
     }
     let place = model.place();
-    let is_useful = |row: &&Row| {
-        let allowed = model.allows(row.binding.action);
-        row.binding.when.holds(place) && has_effect(model, row.binding.action, place) && !row.keys.is_empty() && allowed
-    };
     let mut keys: Vec<(String, &str)> = match (&model.lesson, &model.playback) {
         (Some(lesson), _) if !lesson.is_free => lesson.keys(),
         (_, Some(_)) => time(model),
-        (_, None) => {
-            let useful = model.keys.rows.iter().filter(is_useful);
-            useful.filter_map(|row| Some((row.label(), row.binding.footer?))).collect()
-        }
+        (_, None) => main_keys(model).filter_map(|row| Some((row.label(), word(model, row)?))).collect(),
     };
     let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
     let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
@@ -135,6 +91,28 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     canvas.line(0, line);
 }
 
+/// The main keys of the open view: those that have a word for the footer, are allowed, and have an effect here.
+pub(super) fn main_keys(model: &Model) -> impl Iterator<Item = &Row> {
+    let place = model.place();
+    model.keys.rows.iter().filter(move |Row { binding, keys }| {
+        binding.footer.is_some()
+            && !keys.is_empty()
+            && binding.when.holds(place)
+            && has_effect(model, binding.action, place)
+            && model.allows(binding.action)
+    })
+}
+
+/// The word of a key in the footer. The overview leaves its rarer keys to the help.
+fn word(model: &Model, row: &Row) -> Option<&'static str> {
+    match row.binding.action {
+        Action::Stage if model.is_stage() => Some("tables"),
+        Action::Palette if model.view == View::Cluster => Some("go to"),
+        Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
+        _ => row.binding.footer,
+    }
+}
+
 /// Some keys work everywhere, but have an effect only in some views.
 fn has_effect(model: &Model, action: Action, place: Place) -> bool {
     let is_list = When::Lists.holds(place);
@@ -146,6 +124,7 @@ fn has_effect(model: &Model, action: Action, place: Place) -> bool {
         }
         Action::Mark => When::Node.holds(place) || place.list.is_some_and(|list| is_list && !list.actions.is_empty()),
         Action::Open => is_list || matches!(place.view, View::Cluster | View::Messages),
+        Action::Filter if model.is_overview() => model.focus == Pane::Events,
         Action::Filter => model.filtered().is_some(),
         Action::NextPane => place.view.lists().count() != 1,
         Action::Heal | Action::Form(_) => {
@@ -192,6 +171,8 @@ fn time(model: &Model) -> Vec<(String, &'static str)> {
     ];
     if model.view == View::Cluster && model.is_stage() {
         keys.insert(2, (label("message"), "message"));
+    } else if model.view == View::Cluster {
+        keys.insert(2, (label("stage"), "picture"));
     }
     keys
 }

@@ -37,7 +37,7 @@ pub(super) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'sta
     let states = groups.chunk_by(|a, b| a.state == b.state).take(if brief { 2 } else { usize::MAX });
     let states = states.map(|same| {
         vec![model.skin.span(
-            same.iter().map(tone).find(|tone| *tone != Tone::Good).unwrap_or(Tone::Good),
+            same.iter().map(tone).find(|tone| *tone != Tone::Good).unwrap_or(Tone::Plain),
             format!("{} {}", same.len(), word(same[0].state)),
         )]
     });
@@ -46,15 +46,14 @@ pub(super) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'sta
         .into()
 }
 
-/// Returns the rows that the pane takes of a view.
-pub(super) fn height(model: &Model, overview: &Overview, view: u16) -> u16 {
-    let (view, compact) = (usize::from(view), model.shown().members() + COMPACT_ROWS);
-    let rows = match overview.groups.len() {
-        0 => 0,
-        COMPACT_FROM.. if compact <= view * 3 / 5 => compact,
-        groups => (groups + TABLE_ROWS).min(view * 2 / 5),
+/// Returns the rows that the pane takes of a column, without its lower border.
+pub(super) fn height(model: &Model, column: usize) -> usize {
+    let world = model.shown();
+    let rows = match world.health().groups().len() {
+        COMPACT_FROM.. => world.nodes.len() + COMPACT_ROWS,
+        groups => groups + TABLE_ROWS,
     };
-    rows as u16
+    (rows - 1).min(column * 3 / 5)
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
@@ -88,7 +87,7 @@ fn replica(model: &Model, group: &Group, node: &Node) -> (&'static str, Tone) {
 }
 
 /// Counts the replicas of a node, and the groups that it leads.
-fn sums(groups: &[Group], node: &Node) -> [usize; 2] {
+pub(super) fn sums(groups: &[Group], node: &Node) -> [usize; 2] {
     let own = || groups.iter().filter(|group| node.id.is_some_and(|id| group.replicas.contains(&id)));
     [own().count(), own().filter(|group| group.leader == node.id).count()]
 }

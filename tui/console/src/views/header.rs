@@ -1,5 +1,5 @@
-//! The header: the cluster, its user, its leader, the quorum, the jobs, and what time is shown. Except on a wide screen it has two
-//! lines. A narrow screen has fewer words, and parts that do not fit are left out by their weight.
+//! The header: the cluster, its user, its leader, the quorum, the jobs, and what time is shown. It has colour only for what is
+//! wrong. A narrow screen has fewer words, and parts that do not fit are left out by their weight.
 
 use raftdeck_control::{
     cluster::{
@@ -8,80 +8,48 @@ use raftdeck_control::{
     },
     text::{span_ms, values},
 };
-use raftdeck_types::{JobState, ordered::Order as _};
-use ratatui::layout::Rect;
+use raftdeck_types::JobState;
 
 use super::{
     canvas::{Canvas, Line, Span},
-    depth, groups,
+    groups,
 };
 use crate::{
     lists::problems,
-    model::{Model, Source},
+    model::{Model, Source, section::Tab, view::View},
     style::{
-        text::{count, fit, span_us, width},
+        text::{count, fit, rate, span_us, width},
         theme::Tone,
     },
-    world::{node::Node, overview::Overview},
+    world::{node::Node, overview::Overview, queues::waiting},
 };
-
-/// The least width of a header of one line, and the least height of a screen that can spare a second.
-const WIDTH_ONE_LINE: u16 = 190;
-const HEIGHT_TWO_LINES: u16 = 20;
 
 const NAME_CELLS_MAX: usize = 16;
 
-/// The least widths at which a header of one line, and one of two, has all its words.
-const WIDTH_WORDY: [usize; 2] = [190, 110];
-
-/// A part of this weight or more is left out first.
-const EXTRA: u8 = 7;
-
-/// A part of this weight or more goes to the second line, if there is one.
-const SECOND: u8 = 3;
+/// The least widths at which the header has the time of day, and all its words.
+const WIDTH_WITH_TIME: usize = 110;
+const WIDTH_WORDY: usize = 150;
 
 /// A part of a line. The part with the greatest weight is left out first, one of weight 0 never.
 type Part = (u8, Line<'static>);
 
-pub(super) fn height(model: &Model, screen: Rect) -> u16 {
-    if screen.width >= WIDTH_ONE_LINE || screen.height < HEIGHT_TWO_LINES || model.lesson.is_some() || model.is_stage()
-    {
-        1
-    } else {
-        2
-    }
-}
-
 pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
-    let (state, time) = state(model);
+    let (mut end, time) = state(model);
     let bar = model.skin.span(Tone::Dim, format!(" {} ", model.skin.glyphs.bar));
-    let ends = match canvas.height() {
-        1 if canvas.width() < 100 => vec![state],
-        1 => vec![Line::from([state.spans, time.spans].concat())],
-        _ => vec![state, time],
-    };
+    if canvas.width() >= WIDTH_WITH_TIME {
+        end.extend(time.spans);
+    }
     // The wording follows from the width alone, so that it does not change with the numbers.
-    let brief = canvas.width() < WIDTH_WORDY[ends.len() - 1];
-    let mut left = Vec::from_iter(parts(model, overview, findings, brief).into_iter().enumerate());
-    let mut lines = Vec::new();
-    for (row, end) in ends.iter().enumerate() {
-        let is_last = row + 1 == ends.len();
-        let (mut line, mut rest): (Vec<_>, Vec<_>) =
-            left.into_iter().partition(|(_, (weight, _))| is_last || *weight < SECOND);
-        let room = canvas.width().saturating_sub(end.width() + 2) + bar.width();
-        while line.iter().map(|(_, (_, part))| part.width() + bar.width()).sum::<usize>() > room {
-            let heaviest = (0..line.len()).max_by_key(|at| line[*at].1.0).filter(|at| line[*at].1.0 > 0);
-            let Some(heaviest) = heaviest else { break };
-            rest.push(line.remove(heaviest));
-        }
-        rest.order_by_key(|(place, _)| *place);
-        lines.push(Vec::from_iter(line.into_iter().map(|(_, (_, part))| part.spans)).join(&bar));
-        left = rest;
+    let mut parts = parts(model, overview, findings, canvas.width() < WIDTH_WORDY);
+    let room = canvas.width().saturating_sub(end.width() + 2) + bar.width();
+    while parts.iter().map(|(_, part)| part.width() + bar.width()).sum::<usize>() > room {
+        let heaviest = (0..parts.len()).max_by_key(|at| parts[*at].0).filter(|at| parts[*at].0 > 0);
+        let Some(heaviest) = heaviest else { break };
+        parts.remove(heaviest);
     }
-    for (row, (line, end)) in lines.into_iter().zip(ends).enumerate() {
-        canvas.line(row, [vec![Span::raw(" ")], line].concat());
-        canvas.line(row, end.right_aligned());
-    }
+    let line = Vec::from_iter(parts.into_iter().map(|(_, part)| part.spans)).join(&bar);
+    canvas.line(0, [vec![Span::raw(" ")], line].concat());
+    canvas.line(0, end.right_aligned());
 }
 
 fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief: bool) -> Vec<Part> {
@@ -95,9 +63,9 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
     };
     let mut parts = vec![part(0, Tone::Title, fit(&title, width(&title).min(if brief { 20 } else { 40 }), false))];
     parts.extend(model.user.as_ref().map(|(user, roles)| {
-        part(3, Tone::You, format!("{user} ({})", raftdeck_control::read::users::role_list(roles)))
+        part(2, Tone::Plain, format!("{user} ({})", raftdeck_control::read::users::role_list(roles)))
     }));
-    parts.extend(model.read_only.then(|| part(3, Tone::You, "read-only".into())));
+    parts.extend(model.read_only.then(|| part(2, Tone::Plain, "read-only".into())));
     if let Some(why) = world.refusal() {
         parts.push(part(1, Tone::Bad, why.to_owned()));
         return parts;
@@ -111,26 +79,24 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         parts.push(part(1, Tone::Warn, format!("waiting for {first}{others}")));
         return parts;
     }
-    // The stage names its problems above the picture, and needs the room for the leader and the queue depth.
-    let findings = findings.filter(|_| !(brief && model.is_stage()));
-    if model.is_stage() && model.context.is_none() {
-        parts[0].0 = SECOND;
+    if model.tab() == Tab::Picture && model.context.is_none() {
+        parts[0].0 = 3;
     }
-    match findings {
+    // The overview and the stage name their problems themselves.
+    match findings.filter(|_| model.view != View::Cluster || model.zoom) {
         None => {}
-        Some([]) => parts.push(part(2, Tone::Good, "no problems".into())),
+        Some([]) => parts.push(part(3, Tone::Plain, "no problems".into())),
         Some(all) => parts.push(part(1, problems::tone(&all[0]), values::count(all.len(), "problem"))),
     }
     let leader = overview.leader.and_then(|slot| world.node(slot));
-    let best = leader.and_then(|node| node.id).or_else(|| overview.network.best_of(&overview.network.voters.all()));
-    let VoteCount { have, of } = best.map(|node| overview.network.share_of(node)).unwrap_or_default();
+    let VoteCount { have, of } = overview.votes;
     let (mut leads, more) = match leader {
         Some(node) => {
             let reaches = if brief { String::new() } else { format!(" reaches {have} of {of}") };
             (
                 part(
                     1,
-                    Tone::Good,
+                    Tone::Plain,
                     format!("leader {} {}", world.short_name(&node.name, NAME_CELLS_MAX), overview.term),
                 ),
                 reaches,
@@ -151,8 +117,8 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         true if leader.is_some_and(|node| !node.live()) => part(1, Tone::Bad, "UNREACHABLE".into()),
         true if !overview.network.has_spare_vote() && brief => part(2, no_spare, format!("{have}/{of} no spare")),
         true if !overview.network.has_spare_vote() => part(2, no_spare, "quorum, no vote to spare".into()),
-        true if brief => part(2, Tone::Good, format!("{have}/{of} quorum OK")),
-        true => part(2, Tone::Good, "quorum OK".into()),
+        true if brief => part(2, Tone::Plain, format!("{have}/{of} quorum OK")),
+        true => part(2, Tone::Plain, "quorum OK".into()),
         false => part(1, Tone::Bad, format!("quorum LOST ({have} of {of})")),
     };
     if overview.groups.is_empty() {
@@ -165,35 +131,32 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         parts.extend(leaders.any(|node| !node.live()).then(|| part(1, Tone::Bad, "leader UNREACHABLE".into())));
     }
     let jobs = &overview.jobs;
-    let (graph, _) = depth::graph(model, if brief { 8 } else { 20 }, 1);
-    let graph = if model.is_stage() { String::new() } else { format!(" {}", graph.concat()) };
-    let waiting = Span::raw(format!("{} waiting", count(jobs.count(JobState::Available))));
-    // The first line of two is about health, and the second about work.
-    let weight = if findings.is_some() { SECOND } else { 0 };
-    parts.push((weight, Line::from(vec![waiting, model.skin.span(Tone::Focus, graph)])));
+    parts.push(part(
+        if model.tab() == Tab::Picture { 0 } else { 3 },
+        Tone::Plain,
+        format!("{} waiting", count(waiting(jobs))),
+    ));
     if !overview.network.voters.outgoing.is_empty() {
         parts.push(part(4, Tone::Warn, if brief { "members" } else { "members change" }.into()));
     }
     let (links, others) = world.faults();
     let faults = [(links, format!("{} cut", values::count(links, "link"))), (others, values::count(others, "fault"))];
-    parts.extend(faults.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| part(4, Tone::Warn, text)));
+    if !model.is_overview() {
+        parts.extend(faults.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| part(4, Tone::Warn, text)));
+    }
     parts.push(part(6, Tone::Plain, format!("{} running", count(jobs.count(JobState::Running)))));
-    parts.push(part(EXTRA, Tone::Plain, format!("{} finished", count(jobs.ended()))));
-    if let Some(throughput) = world.throughput.jobs_per_s(world.now.run_ms) {
-        parts.push(part(6, Tone::Plain, format!("{}{}", count(throughput), if brief { "/s" } else { " job/s" })));
+    if let Some(work) = world.work_per_s().filter(|_| !model.is_overview()) {
+        parts.push(part(6, Tone::Plain, format!("{} jobs/s", rate(work.completed))));
     }
     if let Some(latency) =
         leader.and_then(|node| node.last_status()?.commit_latency).filter(|_| !world.is_slow_motion())
     {
         let (p50, p99) = (span_us(latency.p50_us), span_us(latency.p99_us));
-        let text = if brief { format!("p99 {p99}") } else { format!("commit p50 {p50} p99 {p99}") };
+        let text = if brief { format!("commit p99 {p99}") } else { format!("commit p50 {p50} p99 {p99}") };
         // One slow commit is no trouble, unless there is a problem or a lesson points at it.
         let is_slow = latency.p99_us >= super::SLOW_US && findings.is_none_or(|all| !all.is_empty());
         parts.push(if is_slow { part(4, Tone::Warn, text) } else { part(6, Tone::Plain, text) });
     }
-    parts.extend(
-        overview.groups.is_empty().then(|| part(EXTRA + 1, Tone::Plain, format!("commit {}", overview.commit))),
-    );
     parts
 }
 
@@ -237,5 +200,5 @@ fn state(model: &Model) -> (Line<'static>, Line<'static>) {
         (None, Source::Simulation(_)) => String::new(),
         (None, _) => format!("{} ", zone.name(world.now.unix_ms)),
     };
-    (Line::from(vec![recording, model.skin.span(tone, text), Span::raw(" ")]), time.into())
+    (Line::from(vec![recording, model.skin.span(tone, text), Span::raw(" ")]), model.skin.span(Tone::Dim, time).into())
 }

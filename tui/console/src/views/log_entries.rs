@@ -3,13 +3,12 @@
 //! `[7]` is committed, `(7)` is only stored, `!6!` differs from the leader's entry at that index, ` . ` is missing. The
 //! number is the term, and so is the colour. `...` stands for more of the same. An entry that no status has shown stays blank.
 //!
-//! As many entries as there is room for have a name: `[7 job 12]`. Where the logs agree, the dashboard draws one of them, and only
+//! As many entries as there is room for have a name: `[7 job 12]`. Where the logs agree, only
 //! the first entry of each term has its colour. With fewer rows than nodes, equal logs share a row.
 
 use std::collections::BTreeSet;
 
-use raftdeck_control::cluster::diagnosis::Kind;
-use raftdeck_shared::{ids::Index, wire::Problem};
+use raftdeck_shared::ids::Index;
 use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{
@@ -29,15 +28,12 @@ use crate::{
         World,
         entries::{EntryId, Fate},
         fact::Slot,
-        fault,
         node::Node,
         overview::Overview,
+        replication::{conflicts, keeps_up, reference},
         status::Status,
     },
 };
-
-/// What "Logs agree" and the border take beside the state of a job.
-const LONG_TITLE_CELLS: usize = 18;
 
 /// Cells of an entry without its term: two brackets and a space.
 const BRACKETS: usize = 3;
@@ -90,7 +86,6 @@ impl Field {
 pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
     let Some(rows) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
     let (world, skin) = (model.shown(), &model.skin);
-    let is_quiet = !model.is_stage() && agree(world, overview);
     let has_ruler = rows > world.nodes.iter().filter(|node| world.has_replica(node)).count();
     let has_ruler_in_border = model.is_stage() && !has_ruler && !world.has_groups();
     let job = world.followed_job(overview, model.is_stage());
@@ -102,9 +97,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
         }
         (None, _) => (Tone::Dim, legend(model, pane.width())),
     };
-    let has_room = has_job_line || job.is_empty() || width(&state) + LONG_TITLE_CELLS <= pane.width();
-    let title = if is_quiet && has_room { "Logs agree" } else { Pane::Logs.title() };
-    let mut canvas = pane.frame(&in_group(model, title), tone, &state);
+    let mut canvas = pane.frame(&in_group(model, Pane::Logs.title()), tone, &state);
     if has_job_line {
         canvas.line(rows, Line::from_iter(job.iter().map(|(tone, text)| skin.span(*tone, format!(" {text}")))));
     }
@@ -122,20 +115,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     };
     for (at, row) in rows.iter().enumerate() {
         let mut line = Line::from(vec![label(model, overview, row, label_cells), Span::raw(" ")]);
-        match (row.node.last_status(), leader) {
-            (None, _) => {}
-            (Some(status), Some(leader)) if is_quiet && model.focus != Pane::Logs && leader.id != row.node.id => {
-                line.push_span(
-                    skin.span(Tone::Dim, format!("the same as {}, up to entry {}", leader.name, status.last)),
-                );
-            }
-            (Some(status), _) => line.extend(columns.iter().flat_map(|field| {
+        if let Some(status) = row.node.last_status() {
+            line.extend(columns.iter().flat_map(|field| {
                 let mut entry = entry(model, row.node, status, leader, *field);
-                if is_quiet || is_settled(field.column.index()) {
+                if is_settled(field.column.index()) {
                     entry = quieten(model, row.node, status, field.column, entry);
                 }
                 [entry, Span::raw(" ")]
-            })),
+            }));
         }
         canvas.line(usize::from(has_ruler) + at, line);
         canvas.hit(usize::from(has_ruler) + at, 0..usize::MAX, Hit::Node(row.slot));
@@ -244,29 +231,6 @@ fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
     world.entries.has_job(entry) && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
 }
 
-/// Whether all replicas follow the leader, and differ only by what is in flight.
-fn agree(world: &World, overview: &Overview) -> bool {
-    let mut replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.removed(node));
-    overview.leader.is_some() && world.faults() == (0, 0) && replicas.all(|node| keeps_up(world, overview, node))
-}
-
-/// Whether a node is the leader, or follows it without an obstacle.
-fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
-    let leader = overview.leader.and_then(|slot| world.node(slot));
-    let Some((leader, status)) = leader.and_then(Node::last_status).zip(node.live_status()) else { return false };
-    let is_laggard = |problem: &Problem| {
-        problem.node == status.node && matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent)
-    };
-    let is_on_its_side = overview.sides.iter().all(|side| side.contains(&leader.id()) == side.contains(&status.id()));
-    let is_hindered = status.faults.iter().any(|own| fault::peer(own).is_none_or(|peer| peer == leader.id()));
-    status.leader == leader.node
-        && status.term == leader.term
-        && status.log_end().0 == leader.log_end().0
-        && is_on_its_side
-        && !is_hindered
-        && !leader.problems.iter().any(is_laggard)
-}
-
 fn quieten(model: &Model, node: &Node, status: &Status, column: Column, entry: Span<'static>) -> Span<'static> {
     let index = column.index();
     if index.0 > status.last && !node.live() {
@@ -288,9 +252,7 @@ fn following<'a>(
     room: usize,
 ) -> Vec<Column> {
     let end = world.last_index().0.saturating_add(AHEAD);
-    let leader = overview.leader.and_then(|slot| world.node(slot));
-    let newest_log = || world.nodes.iter().max_by_key(|node| node.last_status().map(Status::log_end));
-    let Some(longest) = leader.or_else(newest_log) else { return newest(end, room) };
+    let Some(longest) = reference(world, overview) else { return newest(end, room) };
     let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
     let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
     let mut starts = BTreeSet::new();
@@ -337,15 +299,13 @@ fn entry(model: &Model, node: &Node, status: &Status, leader: Option<&Node>, fie
         let mark = if index.0 > status.last { model.skin.glyphs.missing } else { " " };
         return model.skin.span(Tone::Dim, fit(&format!(" {mark:>digits$}"), field.cells() - 1, false));
     };
-    let differs = leader.and_then(|l| l.log.term_at(index)).is_some_and(|there| there != term);
-    // An entry beyond the end of the leader's log conflicts too, if the leader has a later term.
-    let is_beyond = leader.and_then(Node::last_status).is_some_and(|l| index.0 > l.last && l.term > term.0);
+    let is_conflict = leader.is_some_and(|leader| conflicts(node, leader, index));
     let mut content = format!("{:>digits$}", term.0);
     if name_cells > 0 {
         let name = model.shown().entries.name(EntryId { term, index }, name_cells).unwrap_or_default();
         content = format!("{content} {name:name_cells$}");
     }
-    let text = match (column, differs || is_beyond, index.0 <= status.commit) {
+    let text = match (column, is_conflict, index.0 <= status.commit) {
         (Column::Fold(_), ..) => ".".repeat(digits + 2),
         (_, true, _) => format!("!{content}!"),
         (_, false, true) => format!("[{content}]"),

@@ -8,14 +8,14 @@ use crate::{
     style::theme::Tone,
     world::{
         fact::Slot,
-        node::{Conn, Node},
+        node::{Conn, Disconnect, Node},
         overview::Overview,
         status::Status,
     },
 };
 
 /// The names of the sides of a partition.
-pub(super) const SIDES: [&str; 9] = ["A", "B", "C", "D", "E", "F", "G", "H", "I"];
+const SIDES: [&str; 9] = ["A", "B", "C", "D", "E", "F", "G", "H", "I"];
 
 /// Returns the side of a node in a partition. One that can have a leader is good.
 pub(super) fn side(overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
@@ -59,7 +59,7 @@ pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, T
             }
             Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
         },
-        (Conn::Foreign(_), _) => ("foreign", Tone::Bad),
+        (Conn::Foreign(_) | Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("foreign", Tone::Bad),
         (Conn::Silent { .. }, _) => ("silent ?", Tone::Warn),
         (Conn::Connecting | Conn::Live, None) if !node.failed => ("waiting", Tone::Warn),
         (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {

@@ -1,20 +1,23 @@
 //! The nodes, one row each. A node that is gone keeps its last row, marked.
+//!
+//! The overview has few columns. Enlarged, the pane has all figures of Raft.
 
 use raftdeck_control::{
     cluster::{
         diagnosis::Kind,
         quorum::{Nodes, VoteCount},
     },
-    text::span_ms,
+    text::{span_ms, values},
 };
 use raftdeck_shared::{ids::NodeId, wire::Role};
 use raftdeck_types::{JobState, ordered::Order as _};
+use ratatui::layout::Margin;
 
 use super::{
-    SLOW_US, WIDTH_WIDE,
-    canvas::{Canvas, Line, Span},
-    in_group, is_lit,
-    node_state::{self, SIDES, side},
+    SLOW_US,
+    canvas::{Canvas, Line},
+    groups, is_lit, log_bar,
+    node_state::{self, side},
 };
 use crate::{
     model::{Hit, Model, view::Pane},
@@ -28,6 +31,7 @@ use crate::{
         node::{Conn, Disconnect, Node},
         order::{Order, most_important},
         overview::Overview,
+        replication::{Difference, difference},
         status::{SLOW_MS, Status},
     },
 };
@@ -62,19 +66,33 @@ const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>
     Column { title, weight, width, is_number: true, cell }
 }
 
-const FAULT: &str = "fault";
+const LOG: &str = "log";
+const STATE: &str = "state";
 
-/// On a wide screen, what is wrong with a node is more important than its number of jobs.
-const FAULT_WIDE: usize = 18;
+/// The bar of the log takes a part of the width that the other columns leave, up to this.
+const LOG_CELLS_MAX: usize = 44;
+
+const NAME: Column = text("", 0, 5, |row| row.name());
+const ROLE: Column = text("role", 0, 9, |row| node_state::role(row.model, row.overview, row.slot));
+const TERM: Column = number("term", 0, 4, |row| row.term());
+const LOG_BAR: Column = text(LOG, 0, 10, |_| none());
+const COMMIT: Column = number("commit", 1, 6, |row| row.reported(|status| plain(status.commit.to_string())));
+const TROUBLE: Column = text(STATE, 0, 28, |row| row.state());
+
+const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
+
+/// Role, term and log are those of the selected group.
+const BRIEF_WITH_GROUPS: [Column; 7] =
+    [NAME, text("leads", 0, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 
 /// The columns in the order of the screen. The last one gets the remaining width.
-const COLUMNS: [Column; 17] = [
-    text("node", 0, 4, |row| row.name()),
-    text("role", 0, 9, |row| node_state::role(row.model, row.overview, row.slot)),
-    number("term", 0, 4, |row| row.term()),
+const DETAILED: [Column; 17] = [
+    NAME,
+    ROLE,
+    TERM,
     text("voted", 10, 5, |row| row.voted()),
     number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
-    number("commit", 1, 6, |row| row.reported(|s| plain(s.commit.to_string()))),
+    COMMIT,
     number("applied", 8, 7, |row| row.reported(|s| plain(s.applied.to_string()))),
     number("match", 9, 5, |row| {
         row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
@@ -87,7 +105,7 @@ const COLUMNS: [Column; 17] = [
     number("run", 6, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
     number("fsync", 6, 5, |row| row.fsync()),
     text("conn", 1, 9, |row| row.conn()),
-    text(FAULT, 1, 10, |row| row.fault()),
+    text(STATE, 1, 14, |row| row.fault()),
 ];
 
 fn plain(text: String) -> Cell {
@@ -99,43 +117,51 @@ fn none() -> Cell {
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    // The frame and the titles take three rows.
-    let hidden = model.shown().nodes.len().saturating_sub(canvas.height().saturating_sub(3));
-    let (tone, state) = if !model.marked.is_empty() {
+    let world = model.shown();
+    let row = |(slot, node)| Row { model, overview, slot, node, has_replica: world.has_replica(node) };
+    let rows = Vec::from_iter(listed(model, overview, canvas.height().saturating_sub(2), |_| true).map(row));
+    let hidden = world.slots().filter(|(slot, _)| rows.iter().all(|shown| shown.slot != *slot));
+    let (tone, summary) = summary(model, overview, &Vec::from_iter(hidden.map(row)));
+    canvas.frame(Pane::Nodes.title(), Tone::Dim, "");
+
+    // The titles of the columns are in the border, which saves a row. A long summary takes their place.
+    let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
+    let summary = if summary.is_empty() { summary } else { format!(" {summary} ") };
+    let summary_start = canvas.width().saturating_sub(width(&summary));
+    canvas.text_at(summary_start, 0, tone, &summary);
+    let columns = columns(model, &rows, canvas.width());
+    let mut start = 1;
+    for (column, cells) in &columns {
+        let is_of_group = world.has_groups() && [ROLE.title, LOG].contains(&column.title);
+        let title = if is_of_group { format!("{} {}", world.group(), column.title) } else { column.title.to_owned() };
+        let at = start + if column.is_number { cells.saturating_sub(title.len()) } else { 0 };
+        if !title.is_empty() && at + title.len() < summary_start {
+            canvas.text_at(at, 0, Tone::Plain, &format!(" {title} "));
+        }
+        start += cells + GAP.len();
+    }
+    for (at, row) in rows.iter().enumerate() {
+        canvas.line(1 + at, line(row, &columns));
+        canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot));
+    }
+}
+
+/// Returns the text at the right of the title.
+fn summary(model: &Model, overview: &Overview, hidden: &[Row<'_>]) -> (Tone, String) {
+    let troubled = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
+    if !model.marked.is_empty() {
         (Tone::You, format!("{} marked", model.marked.len()))
     } else if let Some(change) = change_of_members(model, overview) {
         (Tone::Warn, change)
-    } else if !overview.sides.is_empty() {
-        let side = |(nodes, name): (&Nodes, &str)| {
-            format!("{name}: {}", Vec::from_iter(nodes.iter().map(|id| model.shown().name(*id))).join(" "))
-        };
-        let more = if hidden > 0 { format!("{hidden} more; ") } else { String::new() };
-        (
-            Tone::Bad,
-            format!(
-                "{more}split {}",
-                Vec::from_iter(overview.sides.iter().zip(SIDES).map(side))
-                    .join(&format!(" {} ", model.skin.glyphs.cut))
-            ),
-        )
+    } else if troubled > 0 {
+        (Tone::Warn, format!("{} more, {troubled} not ok", hidden.len()))
     } else if model.order != Order::default() {
         (Tone::Dim, format!("by {}{}", model.order.by.name(), if model.order.reversed { ", reversed" } else { "" }))
-    } else if hidden > 0 {
-        (Tone::Dim, format!("{hidden} more, up and down"))
-    } else {
+    } else if hidden.is_empty() {
         (Tone::Dim, String::new())
-    };
-    let mut canvas = canvas.frame(&in_group(model, Pane::Nodes.title()), tone, &state);
-    let rows = listed(model, overview, canvas.height().saturating_sub(1), |_| true);
-    let rows: Vec<Row<'_>> = rows
-        .map(|(slot, node)| Row { model, overview, slot, node, has_replica: model.shown().has_replica(node) })
-        .collect();
-    let columns = columns(&rows, canvas.width());
-    let titles: String =
-        columns.iter().map(|(column, wide)| fit(column.title, *wide, column.is_number) + GAP).collect();
-    canvas.text(0, Tone::Title, &format!("  {titles}"));
-    canvas.below(1).lines(rows.iter().map(|row| line(row, &columns)));
-    rows.iter().enumerate().for_each(|(at, row)| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot)));
+    } else {
+        (Tone::Plain, format!("{} more, all ok", hidden.len()))
+    }
 }
 
 /// Describes a change of members that is in flight: the old and the new ones, and what is missing to a majority of each.
@@ -155,21 +181,31 @@ pub(super) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
 }
 
 /// Returns the columns that fit, each with its width.
-fn columns(rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
+fn columns(model: &Model, rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
     let wide = |column: &Column| {
         let widest = rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
         match column.title {
-            FAULT if room >= WIDTH_WIDE.into() => FAULT_WIDE,
-            FAULT => column.width,
+            STATE => column.width,
             _ => widest.clamp(column.width, COLUMN_MAX),
         }
     };
-    let mut columns: Vec<(&Column, usize)> = COLUMNS.iter().map(|column| (column, wide(column))).collect();
+    let all: &[Column] = if model.zoom {
+        &DETAILED
+    } else if model.shown().has_groups() {
+        &BRIEF_WITH_GROUPS
+    } else {
+        &BRIEF
+    };
+    let mut columns: Vec<(&Column, usize)> = all.iter().map(|column| (column, wide(column))).collect();
     let total = |columns: &[(&Column, usize)]| columns.iter().map(|(_, wide)| GAP.len() + wide).sum::<usize>();
     while total(&columns) > room {
         let heaviest = (0..columns.len()).max_by_key(|at| columns[*at].0.weight);
         let Some(heaviest) = heaviest.filter(|at| columns[*at].0.weight > 0) else { break };
         columns.remove(heaviest);
+    }
+    let spare = room.saturating_sub(total(&columns));
+    if let Some((_, cells)) = columns.iter_mut().find(|(column, _)| column.title == LOG) {
+        *cells = (*cells + spare * 2 / 3).min(LOG_CELLS_MAX);
     }
     let left = room.saturating_sub(total(&columns));
     if let Some((_, wide)) = columns.last_mut() {
@@ -179,22 +215,30 @@ fn columns(rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
 }
 
 fn line(row: &Row<'_>, columns: &[(&Column, usize)]) -> Line<'static> {
-    let (model, skin) = (row.model, &row.model.skin);
+    let model = row.model;
+    let skin = &model.skin;
     let is_chosen = row.slot.0 == model.cursor;
-    let under_cursor = |span: Span<'static>| match is_lit(model, row.node) || is_chosen && model.focus != Pane::Events {
-        true => Span { style: span.style.patch(skin.style(Tone::Cursor)), ..span },
-        false => span,
-    };
     let mark = if model.marked.contains(&row.slot) { skin.glyphs.marked } else { " " };
     let cursor = if is_chosen { skin.glyphs.cursor } else { " " };
-    let mut line = Line::from(vec![under_cursor(Span::raw(cursor)), under_cursor(skin.span(Tone::You, mark))]);
-    for (column, wide) in columns {
-        let (text, tone) = (column.cell)(row);
-        // The values of a node that does not report are old.
-        let tone = if !row.node.live() && tone == Tone::Plain { Tone::Dim } else { tone };
-        let cell = skin.span(tone, fit(&text, *wide, column.is_number));
-        line.push_span(under_cursor(cell));
-        line.push_span(under_cursor(Span::raw(GAP)));
+    let mut line = Line::from(vec![skin.span(Tone::Focus, cursor), skin.span(Tone::You, mark)]);
+    for (at, (column, cells)) in columns.iter().enumerate() {
+        if column.title == LOG
+            && let Some(difference) = row.difference()
+        {
+            let tone = if row.node.live() && row.overview.leader.is_some() { Tone::Good } else { Tone::Dim };
+            line.extend(log_bar::spans(skin, difference, tone, *cells));
+        } else {
+            let (text, mut tone) = (column.cell)(row);
+            if at == 0 && (is_chosen || is_lit(model, row.node)) {
+                // The cursor covers only the name, so that the row keeps its colours.
+                tone = Tone::Cursor;
+            } else if !row.node.live() && tone == Tone::Plain {
+                // The values of a node that does not report are old.
+                tone = Tone::Dim;
+            }
+            line.push_span(skin.span(tone, fit(&text, *cells, column.is_number)));
+        }
+        line.push_span(GAP);
     }
     line
 }
@@ -234,11 +278,49 @@ impl Row<'_> {
         self.model.shown().gone(self.node)
     }
 
-    /// The side of a partition has its place behind the name, so that no column moves when one begins.
     fn name(&self) -> Cell {
-        let name = self.model.shown().short_name(&self.node.name, COLUMN_MAX - 2);
-        let (side, tone) = side(self.overview, self.node).unwrap_or((" ", Tone::Plain));
-        (format!("{name} {side}"), tone)
+        plain(self.model.shown().short_name(&self.node.name, COLUMN_MAX))
+    }
+
+    fn led_groups(&self) -> Cell {
+        match groups::sums(&self.overview.groups, self.node) {
+            [_, 0] => none(),
+            [_, led] => plain(values::count(led, "group")),
+        }
+    }
+
+    fn difference(&self) -> Option<Difference> {
+        if !self.has_replica || self.is_gone() {
+            return None;
+        }
+        difference(self.model.shown(), self.overview, self.node)
+    }
+
+    /// Says in words what is wrong with the node and its log.
+    fn state(&self) -> Cell {
+        let has_only_cuts = self
+            .node
+            .live_status()
+            .is_some_and(|status| self.has_faults() && status.faults.iter().all(|own| fault::cut(own).is_some()));
+        let trouble = match side(self.overview, self.node) {
+            Some((_, Tone::Bad)) if self.node.live() => ("cut off".into(), Tone::Bad),
+            // The majority has the other ends of the cut links, and works.
+            Some(_) if has_only_cuts => none(),
+            _ => self.fault(),
+        };
+        let mut parts = Vec::from_iter((trouble != none()).then_some(trouble));
+        match self.difference() {
+            Some(Difference { conflicting: entries @ 1.., .. }) => {
+                parts.push((format!("{} in conflict", count(entries)), Tone::Bad));
+            }
+            Some(Difference { behind: entries @ 1.., .. }) => {
+                parts.push((format!("{} behind", count(entries)), Tone::Warn));
+            }
+            Some(_) if parts.is_empty() => return plain("in sync".into()),
+            _ => {}
+        }
+        let Some((_, tone)) = parts.first() else { return none() };
+        (Vec::from_iter(parts.iter().map(|(text, _)| text.as_str())).join(", "), *tone)
     }
 
     /// The jobs that wait in the replicas of the node.
@@ -254,12 +336,11 @@ impl Row<'_> {
             .map_or_else(none, |s| plain(count(of_groups(s).max(s.jobs().count(JobState::Available)))))
     }
 
-    /// Terms have their colours while they differ.
     fn term(&self) -> Cell {
-        let world = self.model.shown();
-        let mut replicas = world.nodes.iter().filter(|node| world.has_replica(node)).filter_map(Node::live_status);
-        let is_agreed = self.model.lesson.is_none() && replicas.all(|status| status.term == self.overview.term.0);
-        self.reported(|status| (status.term.to_string(), if is_agreed { Tone::Plain } else { Tone::Term(status.term) }))
+        self.reported(|status| {
+            let differs = self.node.live() && status.term != self.overview.term.0;
+            (status.term.to_string(), if differs { Tone::Warn } else { Tone::Plain })
+        })
     }
 
     /// Whether a node reports this problem of this one. Short peaks of lag and latency are normal under load.
@@ -338,7 +419,7 @@ impl Row<'_> {
         let now = self.model.shown().now;
         match &self.node.conn {
             _ if self.is_gone() => none(),
-            Conn::Live => ("live".into(), Tone::Good),
+            Conn::Live => plain("live".into()),
             Conn::Silent { .. } => (format!("{} ago", span_ms(self.node.age_ms(now))), Tone::Warn),
             Conn::Connecting => ("connect".into(), Tone::Warn),
             // A simulated node, which its scenario restarts.
@@ -354,6 +435,7 @@ impl Row<'_> {
         let world = self.model.shown();
         match (&self.node.conn, &self.node.status) {
             _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
+            (Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("other cluster".into(), Tone::Bad),
             (Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }, _) => ("no process".into(), Tone::Warn),
             (Conn::Retrying { cause: Some(Disconnect::AccessRefused), .. }, _) => ("access refused".into(), Tone::Warn),
             (Conn::Retrying { why, .. }, _) => (why.clone(), Tone::Warn),

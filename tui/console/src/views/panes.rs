@@ -26,10 +26,9 @@ impl Panes<'_> {
         // On the stage, the picture stands for both the nodes and the links.
         let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_stage());
         let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
-        let (frame, title) = if has_focus { (Tone::Focus, Tone::Focus) } else { (Tone::Dim, Tone::Title) };
-        let canvas = canvas.with_frames(frame, title);
+        let canvas = canvas.with_frames(Tone::Dim, if has_focus { Tone::Focus } else { Tone::Title });
         canvas.drawn.hits.push((canvas.area, Hit::Pane(which)));
-        let has_election = canvas.screen_width() >= WIDTH_LARGE && !model.zoom;
+        let has_election = canvas.screen_width() >= WIDTH_LARGE && model.is_stage() && !model.zoom;
         match which {
             _ if is_picture(which) && model.shows_matrix => links::draw(model, overview, !has_election, canvas),
             _ if is_picture(which)
@@ -96,11 +95,29 @@ impl<'a> Stack<'a> {
         }
         let area = Rect { y: self.canvas.area.y + self.used, height: rows as u16 + 1, ..self.canvas.area };
         let mut part = self.canvas.part(area).with_frames(Tone::Dim, Tone::Title);
+        let dividers = part.dividers_in_first_row();
         draw(part.below(0));
+        part.restore_dividers(&dividers);
         if self.used > 0 {
             part.join_to_frame_above();
         }
         self.used += rows as u16;
+    }
+
+    /// The same for two panes side by side. The left one has this width without the border between them.
+    pub(super) fn push_pair(
+        &mut self,
+        rows: usize,
+        width: u16,
+        draw_left: impl FnOnce(Canvas<'_>),
+        draw_right: impl FnOnce(Canvas<'_>),
+    ) {
+        self.push(rows, |mut canvas| {
+            let right = Rect { x: canvas.area.x + width, ..canvas.area };
+            draw_left(canvas.part(Rect { width: width + 1, ..canvas.area }));
+            draw_right(canvas.part(right));
+            canvas.part(right).join_to_frame_at_left();
+        });
     }
 }
 

@@ -1,116 +1,144 @@
-//! The queues on the first screen: their depth with its trend, their throughput, and whether they have a problem.
+//! The queues of the overview, the worst first: their backlog with its trend, their throughput, and what is wrong.
 
-use raftdeck_control::{cluster::diagnosis::Finding, text::span_ms};
-use raftdeck_shared::wire::QueueStatus;
-use raftdeck_types::{JobState, ordered::Order as _};
+use raftdeck_control::text::span_ms;
+use raftdeck_shared::wire::{HandlerFigures, QueueStatus};
+use raftdeck_types::JobState;
 use ratatui::layout::Margin;
 
 use super::canvas::{Canvas, Line, Span};
 use crate::{
-    lists::{self, problems::tone},
-    model::{Hit, Model},
+    lists::{self, problems},
+    model::{Hit, Model, range::Range},
     style::{
-        text::{count, fit, fit_name, width},
+        text::{clean, count, fit, fit_name, rate, width, wrap},
         theme::Tone,
     },
-    world::figures::{HOUR_MS, MINUTE_MS, Metric},
+    world::{
+        figures::Metric,
+        queues::{Condition, Queue, fails_often, longest_wait_ms, waiting, waits_long},
+    },
 };
 
-/// The cells of all columns but the name and the trend.
-const FIXED_CELLS: usize = 64;
-const STATUS_CELLS: usize = 17;
-const NAME_CELLS_MIN: usize = 7;
-const TREND_CELLS_MAX: usize = 120;
+/// The titles of the numbers, each as wide as its column.
+const TITLES: [&str; 5] = [" waiting", "  oldest", "  running", "  done/s", "  failed/s"];
 
-/// A job or two do not fill a graph.
-const SCALE_MIN: u64 = 7;
+const STATE_CELLS: usize = 16;
+const NAME_CELLS_MIN: usize = 9;
+const TREND_CELLS_MAX: usize = 40;
+
+/// The margin before the name, and the gaps before and after the state.
+const SPACE_CELLS: usize = 5;
+
+/// A backlog that has never reached this size has no graph.
+const TREND_FROM_JOBS: u64 = 10;
 
 /// The highest bar leaves a gap to the graph above it.
-const RISE_MAX: u128 = 5;
+const RISE_MAX: u128 = 6;
 
-struct Row<'a> {
-    queue: &'a QueueStatus,
-    problem: Option<&'a Finding>,
-}
+pub(super) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) {
+    let (shown, hidden) = queues.split_at(queues.len().min(canvas.height().saturating_sub(2)));
+    let (tone, more) = match hidden.iter().filter(|queue| queue.condition < Condition::Strained).count() {
+        _ if hidden.is_empty() => (Tone::Dim, String::new()),
+        0 => (Tone::Plain, format!("{} more: press {}", hidden.len(), model.keys.label("queues"))),
+        troubled => (Tone::Warn, format!("{} more, {troubled} not ok", hidden.len())),
+    };
+    canvas.frame("Queues", tone, &more);
 
-pub(super) fn draw(model: &Model, queues: &[QueueStatus], findings: &[Finding], mut canvas: Canvas<'_>) {
-    let problem = |queue: &QueueStatus| findings.iter().find(|finding| finding.queue == queue.name);
-    let mut rows: Vec<Row<'_>> = queues.iter().map(|queue| Row { queue, problem: problem(queue) }).collect();
-    // Problems and depth decide which queues are shown. Those go by name, so that they do not jump.
-    rows.order_by_key(|row| row.problem.is_none());
-    rows.truncate(canvas.height().saturating_sub(2));
-    rows.order_by_key(|row| (row.problem.is_none(), &row.queue.name));
-
-    canvas.frame("Queues", Tone::Dim, "");
-    // The heads of the columns are in the border, which saves a row.
+    // The titles of the columns are in the border, which saves a row.
     let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
-    let room = canvas.width().saturating_sub(FIXED_CELLS);
-    let names = rows.iter().map(|row| width(&row.queue.name)).max().unwrap_or(0).min(room * 2 / 3).max(NAME_CELLS_MIN);
-    let trend = room.saturating_sub(names).min(TREND_CELLS_MAX);
-    let (range_ms, title) = trend_range(model);
-    canvas.text_at(names + 2, 0, Tone::Title, "  waiting  oldest  running  jobs/s  errors  status ");
-    let state = match queues.len() - rows.len() {
-        0 => format!(" {title} "),
-        hidden => format!(" {hidden} more ({}) ", model.keys.label("queues")),
-    };
-    canvas.text_at(canvas.width().saturating_sub(state.len()), 0, Tone::Dim, &state);
-    if queues.is_empty() && model.shown().live() > 0 {
-        canvas.text(1, Tone::Dim, "  no jobs yet");
+    let titles = TITLES.concat();
+    let room = canvas.width().saturating_sub(titles.len() + STATE_CELLS + SPACE_CELLS);
+    let names = Vec::from_iter(queues.iter().map(|queue| queue.name));
+    let name_cells = names.iter().map(|name| width(name)).max().unwrap_or(0).min(room).max(NAME_CELLS_MIN);
+    let trend_cells = room.saturating_sub(name_cells).min(TREND_CELLS_MAX);
+    canvas.text_at(name_cells + 2, 0, Tone::Plain, &format!("{titles} "));
+    if queues.is_empty() {
+        let world = model.shown();
+        let why = match world.refusal() {
+            Some(refusal) => format!("the nodes refuse these credentials: {}", clean(refusal)),
+            None if world.live() == 0 => {
+                "no node answers yet, retrying; `raftdeck up` starts a local cluster".to_owned()
+            }
+            None => "no jobs yet".to_owned(),
+        };
+        let lines = wrap(&why, canvas.width().saturating_sub(SPACE_CELLS));
+        for (row, line) in (1..canvas.height().saturating_sub(1)).zip(lines) {
+            canvas.text(row, Tone::Dim, &format!("  {line}"));
+        }
     }
-    let all = Vec::from_iter(queues.iter().map(|queue| &queue.name));
-    for (at, row) in rows.iter().enumerate() {
-        canvas.line(1 + at, line(model, row, &fit_name(&row.queue.name, &all, names, false), trend, range_ms));
-        canvas.hit(1 + at, 0..usize::MAX, Hit::Row(&lists::queues::LIST, row.queue.name.clone()));
+
+    for (at, queue) in shown.iter().enumerate() {
+        let (tone, state) = state(model, queue);
+        let name_tone = if tone == Tone::Dim && queue.condition != Condition::Idle { Tone::Plain } else { tone };
+        let mut line =
+            Line::from(model.skin.span(name_tone, format!("  {}", fit_name(queue.name, &names, name_cells, false))));
+        for (number, title) in numbers(model, queue).into_iter().zip(TITLES) {
+            let tone = if matches!(&*number, "0" | "-") { Tone::Dim } else { Tone::Plain };
+            line.push_span(model.skin.span(tone, fit(&number, title.len(), true)));
+        }
+        line.extend([Span::raw("  "), model.skin.span(tone, fit(&state, STATE_CELLS, false))]);
+        line.extend(queue.status.map(|status| model.skin.span(tone, trend(model, status, trend_cells))));
+        canvas.line(1 + at, line);
+        canvas.hit(1 + at, 0..usize::MAX, Hit::Row(&lists::queues::LIST, queue.name.to_owned()));
     }
 }
 
-fn line(model: &Model, Row { queue, problem }: &Row<'_>, name: &str, trend: usize, range_ms: u64) -> Line<'static> {
-    let skin = &model.skin;
+/// Returns the cells below [`TITLES`].
+fn numbers(model: &Model, queue: &Queue<'_>) -> [String; TITLES.len()] {
+    let unknown = || "-".to_owned();
+    let Some(status) = queue.status else { return TITLES.map(|_| unknown()) };
     let now_ms = model.shown().now.unix_ms;
-    let number = |value: u64, cells| {
-        skin.span(if value == 0 { Tone::Dim } else { Tone::Plain }, fit(&count(value), cells, true))
+    let per_s = |events: fn(&HandlerFigures) -> u64| {
+        // Only a leader measures rates, so the last ones no longer hold.
+        if !queue.group.state.can_commit() {
+            return unknown();
+        }
+        let seconds = |figures: &HandlerFigures| (now_ms.saturating_sub(figures.since_ms) as f64 / 1000.0).max(1.0);
+        rate(status.handlers.iter().map(|figures| events(figures) as f64 / seconds(figures)).sum())
     };
-    let oldest = match queue.handlers.iter().filter_map(|figures| figures.waiting_since_ms).min() {
-        Some(since_ms) => Span::raw(fit(&span_ms(now_ms.saturating_sub(since_ms)), 8, true)),
-        None => skin.span(Tone::Dim, fit("-", 8, true)),
-    };
-    let rate: f64 = queue.handlers.iter().map(|figures| figures.completed_per_s(now_ms)).sum();
-    let rate = if rate > 0.0 && rate < 10.0 { Span::raw(format!("{rate:>8.1}")) } else { number(rate as u64, 8) };
-    let failed = queue.handlers.iter().fold(0, |sum: u64, figures| sum.saturating_add(figures.failed));
-    let status = match problem {
-        Some(finding) => skin.span(tone(finding), finding.kind.name().replace('_', " ")),
-        None if queue.paused => Span::raw("paused"),
-        // Only a leader examines queues.
-        None if crate::world::overview::leader(&model.shown().nodes).is_none() => skin.span(Tone::Dim, "-"),
-        None => skin.span(Tone::Good, "ok"),
-    };
-    Line::from(vec![
-        Span::raw(format!("  {name}")),
-        number(queue.count(JobState::Available), 9),
-        oldest,
-        number(queue.count(JobState::Running), 9),
-        rate,
-        number(failed, 8),
-        Span::raw("  "),
-        Span::styled(fit(&status.content, STATUS_CELLS, false), status.style),
-        skin.span(problem.map_or(Tone::Focus, tone), sparkline(model, queue, trend, range_ms)),
-    ])
+    [
+        count(waiting(status)),
+        longest_wait_ms(status, now_ms).map_or_else(unknown, span_ms),
+        count(status.count(JobState::Running)),
+        per_s(|figures| figures.completed),
+        per_s(|figures| figures.failed),
+    ]
 }
 
-/// Returns the range of the trends and its title. It is an hour, or less while the figures would fill little of that.
-fn trend_range(model: &Model) -> (u64, &'static str) {
+fn state(model: &Model, queue: &Queue<'_>) -> (Tone, String) {
     let world = model.shown();
-    let known_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
-    let shorter = [(MINUTE_MS, "last 1m"), (10 * MINUTE_MS, "last 10m")];
-    shorter.into_iter().find(|(range_ms, _)| known_ms <= 2 * range_ms).unwrap_or((HOUR_MS, "last 1h"))
+    // Without any node, nothing is known about the quorum.
+    if world.live() == 0 {
+        return (Tone::Dim, "unknown".into());
+    }
+    if queue.condition == Condition::Down {
+        let group = if world.has_groups() { format!("{}: ", queue.group.id) } else { String::new() };
+        return (Tone::Bad, format!("{group}{}", queue.group.state));
+    }
+    if let Some(problem) = queue.problem {
+        return (problems::tone(problem), problem.kind.name().replace('_', " "));
+    }
+    let (tone, word) = match queue.status {
+        Some(status) if status.paused => (Tone::Plain, "paused"),
+        Some(status) if fails_often(status) => (Tone::Plain, "many failures"),
+        Some(status) if waits_long(status, world.now.unix_ms) => (Tone::Plain, "jobs wait"),
+        _ if queue.group.leader.is_none() => (Tone::Dim, "-"),
+        _ if queue.condition == Condition::Idle => (Tone::Dim, "idle"),
+        _ => (Tone::Dim, "ok"),
+    };
+    (tone, word.to_owned())
 }
 
-/// Draws the greatest depth in each part of the range. The last cell is the present.
-fn sparkline(model: &Model, queue: &QueueStatus, cells: usize, range_ms: u64) -> String {
-    let mut values = model.shown().series(Metric::QueueDepth(&queue.name), range_ms, cells.saturating_sub(1));
+/// Draws the greatest backlog in each part of the range. The last cell is the present.
+fn trend(model: &Model, queue: &QueueStatus, cells: usize) -> String {
+    let world = model.shown();
+    let mut values =
+        world.series(Metric::QueueDepth(&queue.name), Range::of_overview(world).ms, cells.saturating_sub(1));
     values.push(Some(queue.count(JobState::Available)));
-    let scale = values.iter().flatten().copied().fold(SCALE_MIN, u64::max);
-    let rise = |value: u64| model.skin.glyphs.rises[(u128::from(value) * RISE_MAX).div_ceil(scale.into()) as usize];
-    let graph: String = values.into_iter().map(|value| value.map_or(" ", rise)).collect();
-    fit(&graph, cells, false)
+    let peak = values.iter().flatten().copied().max().unwrap_or(0);
+    if peak < TREND_FROM_JOBS || values.iter().flatten().count() < 2 {
+        return String::new();
+    }
+    let rise = |value: u64| model.skin.glyphs.rises[(u128::from(value) * RISE_MAX).div_ceil(peak.into()) as usize];
+    values.into_iter().take(cells).map(|value| value.map_or(" ", rise)).collect()
 }

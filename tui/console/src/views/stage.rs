@@ -32,8 +32,11 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
 
 fn draw_stack(panes: Panes<'_>, with_events: bool, canvas: Canvas<'_>) {
     let world = panes.model.shown();
-    let replicas = world.nodes.iter().filter(|node| world.has_replica(node)).count();
+    let replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.gone(node)).count();
     let around_logs = 1 + usize::from(panes.has_job_line());
+    if panes.model.focus == Pane::Groups && panes.model.lesson.is_some() {
+        return panes.draw(Pane::Groups, canvas);
+    }
     let [mut picture, mut logs, mut events] = [0; 3];
     let mut spare = Spare(canvas.height().saturating_sub(1));
     spare.grow(&mut logs, around_logs + replicas.min(3));

@@ -1,109 +1,79 @@
-//! The last minutes, one second per cell (a tenth of a second in a simulation): terms, finished jobs, commit latency, faults, and the
-//! time that the screen shows.
+//! A time axis with its elections and faults, each named by a word.
 
-use raftdeck_control::text::span_ms;
+use std::ops::RangeInclusive;
 
-use super::{
-    canvas::{Canvas, Span},
-    in_group,
-};
+use ratatui::layout::Rect;
+
+use super::canvas::Canvas;
 use crate::{
     model::Model,
-    style::{
-        text::span_us,
-        theme::{Glyphs, Tone},
-    },
-    world::timeline::Slice,
+    style::{text::width, theme::Tone},
+    world::timeline::{Mark, Timeline},
 };
 
-/// Cells of the labels.
-const LABEL: usize = 9;
+/// A mark gives way to a later one by at most this many cells. Beyond that, it is left out.
+const SHIFT_MAX: usize = 14;
 
-/// Explains the marks in the last row.
-pub(super) fn legend(glyphs: &Glyphs) -> String {
-    let (cut, down) = (glyphs.cut, glyphs.down);
-    format!("K kill  {cut} fault  H healed  R restart  E election  {down} a node lost  ? no leader")
+/// A shorter axis keeps its room for faults and elections.
+const WIDTH_WITH_REPAIRS: usize = 60;
+
+/// The axis of the past covers at most this time on each side of the moment that is shown.
+const AROUND_MS: u64 = 60_000;
+
+fn column(at_ms: u64, span: &RangeInclusive<u64>, cells: usize) -> usize {
+    let share = at_ms.saturating_sub(*span.start()) as f64 / span.end().saturating_sub(*span.start()).max(1) as f64;
+    (share * cells.saturating_sub(1) as f64) as usize
 }
 
-/// Draws three rows in a frame, four if there is room, or two rows without a frame if the height is less than 5.
-pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
-    if canvas.height() < 2 || canvas.width() < 2 * LABEL {
-        return;
+fn label(model: &Model, mark: Mark) -> (Tone, String) {
+    let glyphs = &model.skin.glyphs;
+    match mark {
+        Mark::Down => (Tone::Warn, format!("{} down", glyphs.down)),
+        Mark::Fault => (Tone::Warn, format!("{} fault", glyphs.cross)),
+        Mark::Broken => (Tone::Bad, format!("{} BROKEN", glyphs.down)),
+        Mark::Elected(term) => (Tone::Plain, format!("{} term {}", glyphs.leader, term.0)),
+        Mark::Healed => (Tone::Plain, "healed".into()),
+        Mark::Restarted => (Tone::Plain, "restart".into()),
     }
-    let kept = match model.history.span() {
-        Some((first, last)) => {
-            let kept = span_ms(last.run_ms.saturating_sub(first.run_ms));
-            format!("Timeline  {kept} kept, from {}", model.skin.zone.clock(first.unix_ms))
+}
+
+/// Writes the marks of a span of unix time over the line in the first row.
+pub(super) fn draw_marks(model: &Model, timeline: &Timeline, span: &RangeInclusive<u64>, mut canvas: Canvas<'_>) {
+    let mut free_cells = canvas.width();
+    let mut later = None;
+    for (at_ms, mark) in timeline.marks().rev().filter(|(at_ms, _)| span.contains(at_ms)) {
+        if canvas.width() < WIDTH_WITH_REPAIRS && matches!(mark, Mark::Healed | Mark::Restarted) {
+            continue;
         }
-        None => "Timeline".into(),
-    };
-    let mut canvas = canvas.with_frames(Tone::Dim, Tone::Title);
-    // The live timeline also has what follows the moment that is shown, but only of its own group.
-    let live = &model.live.timeline;
-    let is_before = model.live.selected.is_some() && live.at(live.number(model.shown().now.run_ms)).is_none();
-    let timeline = if is_before { &model.shown().timeline } else { live };
-    let newest = timeline.last().unwrap_or_default();
-    let cells = canvas.width().saturating_sub(LABEL + 2 * usize::from(canvas.height() >= 5)) as u64;
-    // The shown time is always visible.
-    let shown = timeline.number(model.shown().now.run_ms);
-    let last = newest.max(shown).min(shown + cells / 2);
-    let first = (last + 1).saturating_sub(cells);
-    let slices: Vec<Option<(Slice, u64)>> = (first..=last).map(|number| timeline.at(number)).collect();
-    let slowest = slices.iter().flatten().filter_map(|(slice, _)| slice.p99_us).max();
-    let slowest = slowest.map_or(String::new(), |us| format!("commit p99 up to {}", span_us(us)));
-    let mut canvas =
-        if canvas.height() >= 5 { canvas.frame(&in_group(model, &kept), Tone::Dim, &slowest) } else { canvas };
-    if timeline.last().is_none() {
-        return;
+        let (tone, text) = label(model, mark);
+        let text = format!(" {text} ");
+        let wanted = column(at_ms, span, canvas.width()).saturating_sub(1);
+        let Some(last_start) = free_cells.checked_sub(width(&text)) else { break };
+        let shift = wanted.saturating_sub(last_start);
+        let is_repetition = shift > 0 && later == Some(mark);
+        if is_repetition || shift > SHIFT_MAX + width(&text) {
+            continue;
+        }
+        canvas.text_at(wanted - shift, 0, tone, &text);
+        free_cells = wanted - shift + 1;
+        later = Some(mark);
     }
-    let mut rows = vec![("term", terms(model, &slices)), ("faults", marks(model, &slices, (shown - first) as usize))];
-    if canvas.height() >= 3 {
-        rows.insert(1, (timeline.unit(), bars(model, slices.iter().map(|slice| slice.map_or(0, |(_, ended)| ended)))));
-    }
-    if canvas.height() >= 4 {
-        let latencies = slices.iter().map(|slice| slice.and_then(|(slice, _)| slice.p99_us).unwrap_or(0));
-        rows.insert(2, ("p99", bars(model, latencies)));
-    }
-    let line = |(label, cells)| [vec![model.skin.span(Tone::Dim, format!(" {label:<8}"))], cells].concat().into();
-    canvas.lines(rows.into_iter().map(line));
 }
 
-type Slices<'a> = &'a [Option<(Slice, u64)>];
-
-fn terms(model: &Model, slices: Slices<'_>) -> Vec<Span<'static>> {
-    let (mut repeats, mut before) = (0, None);
-    let cell = |slice: &Option<(Slice, u64)>| {
-        let Some((slice, _)) = slice else { return Span::raw(" ") };
-        let Some(term) = slice.term else { return model.skin.span(Tone::Bad, "?") };
-        // The first slice has a gap only because the console did not know the leader yet.
-        let has_gap = slice.gap && before.is_some();
-        repeats = if before.replace(term) == Some(term) { repeats + 1 } else { 0 };
-        // A term of several digits is written over as many cells, repeatedly.
-        let text = if term.0 < 10 { term.0.to_string() } else { format!("{} ", term.0) };
-        let digit = text.chars().nth(repeats % text.len()).map(String::from).unwrap_or_default();
-        model.skin.span(if has_gap { Tone::Bad } else { Tone::Term(term.0) }, digit)
-    };
-    slices.iter().map(cell).collect()
-}
-
-fn bars(model: &Model, values: impl Iterator<Item = u64> + Clone) -> Vec<Span<'static>> {
-    let maximum = values.clone().max().unwrap_or(0).max(1);
-    let bar = |value: u64| match value {
-        0 => Span::raw(" "),
-        _ => Span::raw(model.skin.glyphs.rises[value.saturating_mul(8).div_ceil(maximum).clamp(1, 8) as usize - 1]),
-    };
-    values.map(bar).collect()
-}
-
-fn marks(model: &Model, slices: Slices<'_>, shown: usize) -> Vec<Span<'static>> {
-    let cell = |(at, slice): (usize, &Option<(Slice, u64)>)| match slice.and_then(|(slice, _)| slice.mark) {
-        _ if at == shown => model.skin.span(Tone::You, model.skin.glyphs.here),
-        None => Span::raw(" "),
-        Some('E') => model.skin.span(Tone::Warn, "E"),
-        Some(mark @ ('H' | 'R')) => model.skin.span(Tone::Good, mark.to_string()),
-        Some('X') => model.skin.span(Tone::Bad, model.skin.glyphs.cut),
-        Some('!') => model.skin.span(Tone::Bad, model.skin.glyphs.down),
-        Some(mark) => model.skin.span(Tone::Bad, mark.to_string()),
-    };
-    slices.iter().enumerate().map(cell).collect()
+/// Draws where the moment that is shown lies among the marks before and after it.
+pub(super) fn draw_position(model: &Model, mut canvas: Canvas<'_>) {
+    let Some((first, last)) = model.history.span() else { return };
+    let shown_ms = model.shown().now.unix_ms;
+    let start_ms = first.unix_ms.clamp(shown_ms.saturating_sub(AROUND_MS), shown_ms);
+    let end_ms = last.unix_ms.clamp(shown_ms, shown_ms.saturating_add(AROUND_MS));
+    let span = start_ms..=end_ms;
+    // The live timeline also has what follows, but only of its own group.
+    let world = if model.live.group() == model.shown().group() { &model.live } else { model.shown() };
+    // Each side of the pointer has its own marks, so that the pointer covers no word.
+    let pointer = column(shown_ms, &span, canvas.width());
+    let before = Rect { width: pointer as u16, ..canvas.area };
+    let after = Rect { x: before.right() + 1, ..canvas.area };
+    draw_marks(model, &world.timeline, &(start_ms..=shown_ms), canvas.part(before));
+    draw_marks(model, &world.timeline, &(shown_ms.saturating_add(1)..=end_ms), canvas.part(after));
+    canvas.text_at(pointer, 0, Tone::You, model.skin.glyphs.here);
 }

@@ -1,20 +1,20 @@
-//! The Raft groups of a cluster, as its nodes describe them.
+//! One Raft group, as the nodes describe it: its replicas, which of them work, and whether it can commit.
 //!
-//! The placement comes from the newest copy of the table. A node leads a group only if it says so itself, hears a majority, and
-//! is in the [effective term](terms::effective).
+//! The placement comes from the newest copy of the table, and the voters from the newest log.
 
 use std::fmt;
 
 use raftdeck_diagnosis::commits;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{GroupStatus, NodeStatus},
+    wire::GroupStatus,
 };
 use raftdeck_types::ordered::Collect as _;
 
 use super::{
-    quorum::{Network, Nodes, Voters, hears, is_frozen, is_resyncing, stalled},
-    terms::{self, Report},
+    leader,
+    quorum::{Network, Nodes, VoteCount, Voters, stalled},
+    reports::{Replica, Reports},
 };
 
 /// The state of a group, from the best to the worst.
@@ -56,9 +56,11 @@ impl fmt::Display for State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub id: GroupId,
+    /// It reaches a majority, but this program may not reach it.
     pub leader: Option<NodeId>,
     /// The leader that the placement table names; none until there is a table.
     pub wanted_leader: Option<NodeId>,
+    /// The term of the leader, or else the highest.
     pub term: u64,
     pub commit: u64,
     /// The committed entries that the slowest voter lacks, of the voters that answer.
@@ -82,127 +84,144 @@ impl Group {
     pub fn uses(&self, node: NodeId) -> bool {
         self.replicas.contains(&node) || self.moving.is_some_and(|(_, to)| to == node)
     }
-}
 
-/// Returns the groups by id, from the statuses of the nodes that answer. Returns none for a cluster with one group.
-pub fn of<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Group> {
-    let statuses: Vec<&NodeStatus> = statuses.into_iter().collect();
-    let network = Network::of(Voters::default(), statuses.iter().copied());
-    let count = statuses.iter().map(|status| status.groups.len()).max().unwrap_or(0);
-    GroupId::all(count).filter_map(|id| group(id, &statuses, network.clone())).collect()
-}
+    pub fn has_quorum(&self) -> bool {
+        self.state < State::NoQuorum
+    }
 
-/// The group of a node that has only one, and so does not list it.
-pub fn only(status: &NodeStatus) -> GroupStatus {
-    let NodeStatus { term, leader, commit, last, damaged, live_jobs, .. } = *status;
-    let (id, in_touch, voters) = (GroupId::FIRST.0, leader != 0, status.voters.clone());
-    let Voters { current, outgoing } = Voters::of_status(status);
-    let joining = current.difference(&outgoing).filter(|_| !outgoing.is_empty()).map(|node| node.0).collect();
-    let leaving = outgoing.difference(&current).map(|node| node.0).collect();
-    let own = GroupStatus { id, term, leader, in_touch, commit, last, damaged, live_jobs, ..GroupStatus::default() };
-    let NodeStatus { last_term, generation, second_copy, .. } = *status;
-    let lacks_state = damaged && status.applied == 0 && commit > 0;
-    GroupStatus {
-        stalled_nodes: status.stalled_nodes.clone(),
-        commit_stalled_ms: status.commit_stalled_ms,
-        lacks_state,
-        voters,
-        joining,
-        leaving,
-        last_term,
-        generation,
-        second_copy,
-        ..own
+    /// How many voters the leader reaches, or else the node that is closest to a quorum.
+    pub fn votes(&self) -> VoteCount {
+        let best = self.leader.or_else(|| self.network.best_of(&self.network.voters.all()));
+        best.map(|node| self.network.share_of(node)).unwrap_or_default()
+    }
+
+    /// `network` has the nodes and links, which all groups share.
+    pub(super) fn of(id: GroupId, reports: &Reports<'_>, mut network: Network) -> Group {
+        let all = Replica::all(&reports.current, id);
+        let outdated = Replica::all(&reports.outdated, id);
+        let unknown = GroupStatus::default();
+        let log = newest_log(&all).or_else(|| newest_log(&outdated)).unwrap_or(&unknown);
+        let tables = all.iter().map(|replica| &*replica.own);
+        let table = tables.max_by_key(|own| (own.epoch, own.replicas.len())).unwrap_or(log);
+
+        let replicas = nodes(if table.replicas.is_empty() { &log.voters } else { &table.replicas });
+        let moving = table.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
+        // A group completes a move before the table shows that.
+        let has_moved = moving.is_some_and(|(_, to)| log.voters.contains(&to.0));
+        let expected = if has_moved { nodes(&log.voters) } else { replicas.clone() };
+
+        network.voters = voters(log, if expected.is_empty() { &reports.listed } else { &expected });
+        network.resyncing = resyncing(&all, log, &network);
+        for replica in &all {
+            network.stalled.extend(stalled(replica.report.status, &replica.own.stalled_nodes));
+        }
+
+        // A former member keeps its last term, which says nothing about the group. Learners, and a leader that is
+        // removing itself, are in touch.
+        let takes_part = |replica: &&Replica<'_>| expected.contains(&replica.node) || replica.own.in_touch;
+        let running = Vec::from_iter(all.iter().filter(|replica| !replica.is_frozen).filter(takes_part));
+        let leader = leader::find(reports, &running, &network);
+        let highest_term = running.iter().map(|replica| replica.own.term).max().unwrap_or(log.term);
+
+        let mut missing = expected.clone();
+        let mut answering = Vec::new();
+        for Replica { node, own, .. } in running.into_iter().filter(|replica| expected.contains(&replica.node)) {
+            answering.push(&**own);
+            let stores = !network.resyncing.contains(node) && !network.stalled.contains(node);
+            let follows = own.in_touch && log.voters.contains(&node.0);
+            if stores && (follows || leader.is_none()) {
+                missing.remove(node);
+            }
+        }
+
+        let mut group = Group {
+            id,
+            leader: leader.map(|leader| leader.node),
+            wanted_leader: (table.wanted_leader != 0).then_some(NodeId(table.wanted_leader)),
+            term: leader.map_or(highest_term, |leader| leader.term),
+            commit: log.commit,
+            behind: answering.iter().map(|own| log.commit.saturating_sub(own.last)).max(),
+            live_jobs: log.live_jobs,
+            state: if is_lost(&all, &replicas) { State::Lost } else { State::Ok },
+            replicas,
+            missing,
+            moving,
+            stalled_ms: commits::stalled_ms(&answering),
+            network,
+        };
+        group.update_state();
+        group
+    }
+
+    /// Draws the conclusions from a predicted change of the network.
+    pub(super) fn follow_network(&mut self) {
+        self.leader.take_if(|leader| !self.network.can_lead(*leader));
+        self.missing.extend(self.network.down());
+        self.update_state();
+    }
+
+    fn update_state(&mut self) {
+        self.state = match self.leader {
+            _ if self.state == State::Lost => State::Lost,
+            None if self.network.has_quorum() => State::Electing,
+            None => State::NoQuorum,
+            Some(_) if self.stalled_ms.is_some() => State::Stalled,
+            Some(_) if !self.missing.is_empty() => State::Degraded,
+            Some(_) if self.moving.is_some() => State::Moving,
+            Some(_) => State::Ok,
+        };
     }
 }
 
-/// As [`Group::stalled_ms`], for the group that the statuses are about.
-pub fn stalled_ms<'a>(voters: &Voters, statuses: impl Iterator<Item = &'a NodeStatus>) -> Option<u64> {
-    let running = statuses.filter(|status| voters.contains(NodeId(status.node)) && !is_frozen(status));
-    commits::stalled_ms(&Vec::from_iter(&Vec::from_iter(running.map(only))))
+fn nodes(ids: &[u64]) -> Nodes {
+    ids.iter().copied().map(NodeId).collect_set()
 }
 
-fn group(id: GroupId, statuses: &[&NodeStatus], mut network: Network) -> Option<Group> {
-    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect_set();
-    let all = || statuses.iter().filter_map(|status| Some((*status, status.groups.get(id.position())?)));
-    let (_, row) = all().max_by_key(|(_, own)| (own.epoch, own.replicas.len()))?;
-    let (_, newest) = all().max_by_key(|(_, own)| (!own.voters.is_empty(), !own.second_copy, own.commit, own.last))?;
-    let replicas = nodes(if row.replicas.is_empty() { &newest.voters } else { &row.replicas });
-    let moving = row.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
-    // A group completes a move before the table shows that.
-    let has_moved = moving.is_some_and(|(_, to)| newest.voters.contains(&to.0));
-    let voters = if has_moved { nodes(&newest.voters) } else { replicas.clone() };
+/// The replica that knows most about the members: a membership holds from the moment it is in the log.
+fn newest_log<'a>(replicas: &'a [Replica<'_>]) -> Option<&'a GroupStatus> {
+    let with_voters = replicas.iter().map(|replica| &*replica.own).filter(|own| !own.voters.is_empty());
+    with_voters.max_by_key(|own| (!own.second_copy, own.commit, own.last_term, own.last))
+}
 
-    // The log says who votes. A replica that the table lists may be a learner, after the loss of its disk.
-    let voting = if newest.last == 0 { voters.clone() } else { nodes(&newest.voters) };
-    let is_joint = !newest.joining.is_empty() || !newest.leaving.is_empty();
-    network.voters.outgoing = if is_joint { &voting - &nodes(&newest.joining) } else { Nodes::new() };
-    network.voters.current = &voting - &nodes(&newest.leaving);
+/// The log says who votes, unless it is empty. A replica that the table lists may be a learner, after the loss of its disk.
+fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
+    let all = if log.last == 0 { expected.clone() } else { nodes(&log.voters) };
+    if log.joining.is_empty() && log.leaving.is_empty() {
+        return Voters { current: all, outgoing: Nodes::new() };
+    }
+    Voters { current: &all - &nodes(&log.leaving), outgoing: &all - &nodes(&log.joining) }
+}
 
-    let is_running = |status: &NodeStatus| voters.contains(&NodeId(status.node)) && !is_frozen(status);
-    let running: Vec<(NodeId, &GroupStatus)> =
-        all().filter(|(status, _)| is_running(status)).map(|(status, own)| (NodeId(status.node), own)).collect();
-    let reports = running.iter().map(|(node, own)| Report::of_group(*node, own));
-    let term = terms::effective(&network.voters, reports).unwrap_or(newest.term);
-    let leader = running.iter().find(|(node, own)| own.term == term && own.leader == node.0 && own.in_touch);
-    let answers = |node: &NodeId| all().any(|(status, _)| status.node == node.0);
-    let is_followed = |node: &NodeId| {
-        let followers = all().filter(|(status, own)| {
-            is_running(status) && own.term == term && own.leader == node.0 && own.in_touch && hears(status, node.0)
-        });
-        // Its own vote completes the majority.
-        followers.count() >= (voters.len() / 2).max(1)
-    };
-    let silent_leader = || voters.iter().find(|node| !answers(node) && is_followed(node));
-    let leader = leader.map(|(node, _)| node).or_else(silent_leader).copied();
-    let follows = |node: NodeId, own: &GroupStatus| own.in_touch && newest.voters.contains(&node.0);
+/// The replicas whose vote does not count.
+fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes {
     // Empty replicas elect a leader only if all of them take part.
-    let awaits_founder = newest.last == 0 && leader.is_none() && !voters.is_subset(&network.up);
-    let resyncing = all().filter(|(_, own)| awaits_founder || is_resyncing(own.damaged, own.last, newest.commit));
-    network.resyncing = resyncing.map(|(status, _)| NodeId(status.node)).collect_set();
-    network.stalled = all().flat_map(|(status, own)| stalled(status, &own.stalled_nodes)).collect_set();
-    // All groups of a node share one log, so an idle group would find it hanging too.
-    let hanging =
-        statuses.iter().filter(|status| status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node)));
-    network.stalled.extend(hanging.map(|status| NodeId(status.node)));
-    let stalled_ms = commits::stalled_ms(&Vec::from_iter(running.iter().map(|(_, own)| *own)));
-    let working =
-        running.iter().filter(|(node, _)| !network.resyncing.contains(node) && !network.stalled.contains(node));
-    let working = working.filter(|(node, own)| leader.is_none() || follows(*node, own));
-    let missing = &voters - &working.map(|(node, _)| *node).collect_set();
+    let awaits_bootstrap =
+        log.last == 0 && all.iter().all(|replica| replica.own.leader == 0) && !network.down().is_empty();
+    let mut resyncing = Nodes::new();
+    for Replica { node, own, .. } in all {
+        // A new data directory stays empty until the group has taken its vote away and admitted it as a learner.
+        let knows_no_members = own.voters.is_empty() && own.replicas.is_empty();
+        let has_lost_log = own.last == 0 && (log.commit > 0 || knows_no_members);
+        if awaits_bootstrap || own.damaged || has_lost_log {
+            resyncing.insert(*node);
+        }
+    }
+    resyncing
+}
 
-    let is_emptied = all().any(|(status, own)| own.emptied && replicas.contains(&NodeId(status.node)));
-    let state = match leader {
-        _ if is_emptied && replicas.iter().all(answers) && all().all(|(_, own)| own.last == 0) => State::Lost,
-        _ if !network.has_quorum() => State::NoQuorum,
-        None => State::Electing,
-        Some(_) if stalled_ms.is_some() => State::Stalled,
-        Some(_) if !missing.is_empty() => State::Degraded,
-        Some(_) if moving.is_some() => State::Moving,
-        Some(_) => State::Ok,
-    };
-    Some(Group {
-        id,
-        leader: leader.filter(|_| state < State::NoQuorum),
-        wanted_leader: (row.wanted_leader != 0).then_some(NodeId(row.wanted_leader)),
-        term,
-        commit: newest.commit,
-        behind: running.iter().map(|(_, own)| newest.commit.saturating_sub(own.last)).max(),
-        live_jobs: newest.live_jobs,
-        replicas,
-        missing,
-        moving,
-        state,
-        stalled_ms,
-        network,
-    })
+/// Silence proves nothing, so every replica has to answer that it is empty.
+fn is_lost(all: &[Replica<'_>], replicas: &Nodes) -> bool {
+    all.iter().all(|replica| replica.own.last == 0)
+        && all.iter().any(|replica| replica.own.emptied && replicas.contains(&replica.node))
+        && replicas.iter().all(|node| all.iter().any(|replica| replica.node == *node))
 }
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_shared::wire::{LinkState, PeerStatus, ReplicaMove};
+    use raftdeck_shared::wire::{LinkState, NodeStatus, PeerStatus, ReplicaMove};
 
     use super::*;
+    use crate::cluster::Health;
 
     /// Changes the statuses of four nodes, of which n1 leads n2 and n3, and returns the state and the leader.
     fn after(change: impl FnOnce(&mut Vec<NodeStatus>)) -> (State, Option<u64>) {
@@ -213,7 +232,7 @@ mod tests {
         let status = |(group, node)| NodeStatus { node, groups: vec![group], ..NodeStatus::default() };
         let mut statuses: Vec<NodeStatus> = groups.into_iter().zip(1..).map(status).collect();
         change(&mut statuses);
-        let group = of(&statuses).remove(0);
+        let group = Health::of_statuses(&statuses).first().clone();
         (group.state, group.leader.map(|node| node.0))
     }
 

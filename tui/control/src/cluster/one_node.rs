@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use raftdeck_shared::{
-    client::{self, Channel, Credentials, Dial, NotConnected},
+    calls,
+    client::{self, Channel, ClusterCredentials, Dial, NotConnected},
     groups::GROUP_HEADER,
     ids::GroupId,
     wire::{self, admin_client::AdminClient},
@@ -29,25 +30,38 @@ const FAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The admin service of the node at `api` (`HOST:PORT`). Connects when first used.
-pub fn admin(credentials: &Credentials, api: &str) -> Result<AdminClient<Channel>, Status> {
+pub fn admin(credentials: &ClusterCredentials, api: &str) -> Result<AdminClient<Channel>, Status> {
     credentials.channel(api).map(client::admin).map_err(|error| Status::unauthenticated(error.to_string()))
 }
 
-pub async fn status(credentials: &Credentials, api: &str, timeout: Duration) -> Result<wire::NodeStatus, Status> {
+pub async fn status(
+    credentials: &ClusterCredentials,
+    api: &str,
+    timeout: Duration,
+) -> Result<wire::NodeStatus, Status> {
     group_status(credentials, api, None, timeout).await
 }
 
 pub async fn group_status(
-    credentials: &Credentials,
+    credentials: &ClusterCredentials,
     api: &str,
     group: Option<GroupId>,
     timeout: Duration,
 ) -> Result<wire::NodeStatus, Status> {
     let request = for_group(Request::new(wire::StatusRequest::default()), group);
-    answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await }).await
+    let status =
+        answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
+            .await?;
+    // A node of an earlier release answers whichever cluster the call names.
+    if let Some(expected) = credentials.cluster_id()
+        && expected != status.cluster_id
+    {
+        return Err(calls::other_cluster(&status.cluster_id, expected));
+    }
+    Ok(status)
 }
 
-pub async fn record_backup(credentials: &Credentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
+pub async fn record_backup(credentials: &ClusterCredentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
     let request = Request::new(wire::RecordBackupRequest {});
     answer(
         credentials,
@@ -60,7 +74,7 @@ pub async fn record_backup(credentials: &Credentials, api: &str) -> Result<wire:
 }
 
 pub async fn inject(
-    credentials: &Credentials,
+    credentials: &ClusterCredentials,
     api: &str,
     fault: wire::fault_spec::Fault,
     ttl: Duration,
@@ -80,7 +94,7 @@ pub async fn inject(
 }
 
 /// Heals these faults of a node, or all if none is named.
-pub async fn heal(credentials: &Credentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
+pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
     let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });
     answer(
         credentials,
@@ -107,7 +121,7 @@ pub async fn search_audit(
 }
 
 /// Makes a node read its cluster file and its certificates again.
-pub async fn reload(credentials: &Credentials, api: &str) -> Result<wire::ReloadReply, Status> {
+pub async fn reload(credentials: &ClusterCredentials, api: &str) -> Result<wire::ReloadReply, Status> {
     let request = Request::new(wire::ReloadRequest {});
     answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
         .await
@@ -115,7 +129,7 @@ pub async fn reload(credentials: &Credentials, api: &str) -> Result<wire::Reload
 
 /// Compacts the log of a node as far as possible.
 pub async fn snapshot(
-    credentials: &Credentials,
+    credentials: &ClusterCredentials,
     api: &str,
     group: Option<GroupId>,
 ) -> Result<wire::SnapshotReply, Status> {
@@ -154,7 +168,7 @@ pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<
 
 /// Connects and makes one call. `timeout` counts for each of the two, and grows with the distance of the node.
 async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
-    credentials: &Credentials,
+    credentials: &ClusterCredentials,
     api: &str,
     timeout: Duration,
     mut request: Request<M>,

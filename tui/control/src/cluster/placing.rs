@@ -16,7 +16,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// Asks all nodes, and fails unless the cluster has several groups.
 pub async fn gather(target: &Target) -> Result<View, Failure> {
     let view = View::gather(target).await.reached()?;
-    if view.groups().is_empty() {
+    if !view.health().has_several_groups() {
         return Err("this cluster has one group, and every node has a replica of it".into());
     }
     Ok(view)

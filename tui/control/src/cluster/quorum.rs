@@ -12,8 +12,8 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_diagnosis::links::{active_faults, broken_links};
 use raftdeck_shared::{
-    faults::{self, WHOLE_PPM},
     ids::NodeId,
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
@@ -107,21 +107,7 @@ impl Voters {
 
 /// Whether a fault keeps a node from processing messages. It still answers an operator.
 pub fn is_frozen(status: &NodeStatus) -> bool {
-    let faults = status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref());
-    faults.into_iter().any(|fault| matches!(fault, Fault::Pause(_)))
-}
-
-/// The peers that a node cannot send to. Its faults count too: the console learns of a cut before the next status has the state of
-/// the link, and a link that loses everything stays connected.
-pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
-    let faults = status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref());
-    let injected = faults.filter_map(|fault| match fault {
-        Fault::Cut(_) | Fault::OneWayCut(_) => faults::peer(fault),
-        Fault::Link(link) if link.loss_ppm >= WHOLE_PPM => Some(link.peer),
-        _ => None,
-    });
-    let reported = status.peers.iter().filter(|peer| matches!(peer.link(), LinkState::Down | LinkState::Cut));
-    reported.map(|peer| peer.node).chain(injected).map(NodeId)
+    active_faults(status).any(|fault| matches!(fault, Fault::Pause(_)))
 }
 
 /// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
@@ -130,20 +116,19 @@ pub fn hears(status: &NodeStatus, node: u64) -> bool {
     peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(CONTACT_TIMEOUT_MS))
 }
 
-/// Whether a replica whose log ends at `last` does not count, in a group that has committed up to `commit`. A new data directory
-/// stays empty until the group has taken its vote away and admitted it as a learner.
-pub fn is_resyncing(is_damaged: bool, last: u64, commit: u64) -> bool {
-    is_damaged || (last == 0 && commit > 0)
+/// Of the nodes that one reports as stalled, those that no broken link explains. `reported` belongs to one group of that status.
+pub(super) fn stalled(status: &NodeStatus, reported: &[u64]) -> impl Iterator<Item = NodeId> {
+    let is_connected = |node: u64| status.peers.iter().any(|peer| peer.node == node && peer.link() == LinkState::Up);
+    reported.iter().copied().filter(move |node| *node == status.node || is_connected(*node)).map(NodeId)
 }
 
-/// Of the nodes that one reports as stalled, those that no broken link explains. `reported` belongs to one group of that status.
-pub fn stalled(status: &NodeStatus, reported: &[u64]) -> Nodes {
-    let is_connected = |node: u64| status.peers.iter().any(|peer| peer.node == node && peer.link() == LinkState::Up);
-    let measured = reported.iter().copied().filter(|node| *node == status.node || is_connected(*node));
+/// Whether a node can store the entries of no group.
+fn has_hanging_disk(status: &NodeStatus) -> bool {
+    // All groups of a node share one log, so an idle group would find it hanging too.
+    let hangs = status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node));
     // An idle node has not noticed such a fault yet.
-    let mut faults = status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref());
-    let will_hang = faults.any(|fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS));
-    measured.chain(will_hang.then_some(status.node)).map(NodeId).collect_set()
+    let will_hang = |fault: &Fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS);
+    hangs || active_faults(status).any(will_hang)
 }
 
 /// Which nodes run and which links work, as far as the nodes tell.
@@ -161,34 +146,21 @@ pub struct Network {
 
 impl Network {
     /// The network as nodes describe it. A node runs if it answers or if another node has a link to it, unless it is frozen; a link
-    /// is broken if either end says so.
-    pub fn of<'a>(voters: Voters, statuses: impl Iterator<Item = &'a NodeStatus>) -> Network {
-        let mut network = Network { voters, ..Network::default() };
+    /// is broken if either end says so. It has no voters yet, because those belong to a group.
+    pub(super) fn of<'a>(statuses: impl Iterator<Item = &'a NodeStatus>) -> Network {
+        let mut network = Network::default();
         let mut frozen = Nodes::new();
         for status in statuses {
             let node = NodeId(status.node);
             network.up.insert(node);
             frozen.extend(is_frozen(status).then_some(node));
+            network.stalled.extend(has_hanging_disk(status).then_some(node));
             broken_links(status).for_each(|peer| network.cut(node, peer));
             let connected = status.peers.iter().filter(|peer| peer.link() == LinkState::Up);
             network.up.extend(connected.map(|peer| NodeId(peer.node)));
         }
         network.up.retain(|node| !frozen.contains(node));
         network
-    }
-
-    /// As [`Network::of`], for the group that the statuses are about.
-    pub fn of_group<'a>(voters: Voters, statuses: impl Iterator<Item = &'a NodeStatus> + Clone) -> Network {
-        let commit = statuses.clone().map(|status| status.commit).max().unwrap_or_default();
-        // Unlike a founder, a node that has lost its disk names no voters.
-        let is_emptied = |status: &NodeStatus| status.last == 0 && status.voters.is_empty();
-        let resyncing =
-            statuses.clone().filter(|status| is_emptied(status) || is_resyncing(status.damaged, status.last, commit));
-        Network {
-            resyncing: resyncing.map(|status| NodeId(status.node)).collect_set(),
-            stalled: statuses.clone().flat_map(|status| stalled(status, &status.stalled_nodes)).collect_set(),
-            ..Network::of(voters, statuses)
-        }
     }
 
     pub fn cut(&mut self, a: NodeId, b: NodeId) {
@@ -251,11 +223,6 @@ impl Network {
     /// The voters that do not run.
     pub fn down(&self) -> Nodes {
         &self.voters.all() - &self.up
-    }
-
-    /// Whether there is a quorum, and it would end with a node.
-    pub fn needs(&self, node: NodeId) -> bool {
-        self.has_quorum() && !self.without(node).has_quorum()
     }
 
     /// The same after a node has ended.
@@ -373,7 +340,7 @@ mod tests {
             |node: u64, faults| NodeStatus { node, peers: (1..=3).map(up).collect(), faults, ..Default::default() };
         let freeze = FaultSpec { fault: Some(Fault::Pause(PauseFault {})) };
         let frozen = status(1, vec![wire::Fault { spec: Some(freeze), ..Default::default() }]);
-        let network = Network::of(connected(3).voters, [status(2, Vec::new()), frozen].iter());
+        let network = Network { voters: connected(3).voters, ..Network::of([status(2, Vec::new()), frozen].iter()) };
         assert_eq!(
             (network.up.clone(), network.has_quorum()),
             (nodes([2, 3]), true),

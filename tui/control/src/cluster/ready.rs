@@ -6,11 +6,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_shared::{cluster::NodeEntry, ids::NodeId};
+use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::LinkState};
 
 use super::{
-    Row, Target, View, one_node,
+    Row, Target, View,
+    groups::Group,
+    one_node,
     poll::{self, Seen},
+    reports,
 };
 use crate::launch::{
     directory::{ClusterDirectory, Started},
@@ -19,6 +22,9 @@ use crate::launch::{
 
 /// Started nodes answer, and a leader is elected, within this time after they have read their data.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The peers of a started node try to connect to it several times within this time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node reads its data at least so fast.
 const READ_BYTES_PER_SECOND_MIN: u64 = 5_000_000;
@@ -35,8 +41,9 @@ pub enum Answer {
 
 /// Asks for the status at the address of a node.
 pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Answer {
-    let Ok(status) = one_node::status(&directory.credentials, &node.api.to_string(), one_node::STATUS_TIMEOUT).await
-    else {
+    // The call names no cluster, so that a node of another one tells its pid.
+    let credentials = directory.credentials.clone().into();
+    let Ok(status) = one_node::status(&credentials, &node.api.to_string(), one_node::STATUS_TIMEOUT).await else {
         return Answer::Silent;
     };
     if status.cluster_id == directory.file.cluster_id && status.node == node.id.0 {
@@ -89,21 +96,58 @@ pub async fn start_all(
     terminal: Option<&Terminal>,
 ) -> Result<View, String> {
     let started = start_processes(directory, nodes, terminal)?;
+    let view = elected(directory, &started).await?;
+    if started.is_empty() || !has_pending_link(&view) {
+        return Ok(view);
+    }
+    connected(directory).await;
+    elected(directory, &started).await
+}
+
+/// Waits briefly until the running nodes have connected to each other. Before that, a node that has just started does not count
+/// towards a quorum, so the next command would warn of losing it.
+pub async fn connected(directory: &ClusterDirectory) {
     let target = Target::of_directory(directory);
-    until(directory, &started, async || {
+    // A link that stays down is a partition, which does not make a start fail.
+    let _: Result<(), String> = poll::until(CONNECT_TIMEOUT, async || {
+        if has_pending_link(&View::gather(&target).await) {
+            return Ok(Seen::NotYet("a link is down".to_owned()));
+        }
+        Ok(Seen::Done(()))
+    })
+    .await;
+}
+
+/// Whether the link between two running members is down.
+fn has_pending_link(view: &View) -> bool {
+    let members = Vec::from_iter(view.statuses().filter(|status| view.has_member(status.node) != Some(false)));
+    let mut peers = members.iter().flat_map(|status| &status.peers);
+    peers.any(|peer| peer.link() == LinkState::Down && members.iter().any(|status| status.node == peer.node))
+}
+
+async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<View, String> {
+    let target = Target::of_directory(directory);
+    until(directory, started, async || {
         let view = View::gather(&target).await;
         // Members that run elsewhere are shown, and not waited for.
         let is_own = |row: &&Row| directory.file.nodes.iter().any(|node| Some(node.id.0) == row.id());
         let silent = view.rows.iter().filter(is_own).filter(|row| row.status.is_none());
         let silent: Vec<String> = silent.map(Row::name).collect();
-        match view.leader() {
-            _ if !silent.is_empty() => Seen::NotYet(format!("{} did not answer", silent.join(", "))),
-            None => Seen::NotYet("no leader was elected".to_owned()),
-            Some(_) if !view.network().has_quorum() => Seen::NotYet("no majority has the log".to_owned()),
-            Some(_) => match view.groups().iter().find(|group| group.leader.and(group.wanted_leader).is_none()) {
-                Some(group) => Seen::NotYet(format!("group {} elected no leader", group.id.0)),
-                None => Seen::Done(view),
-            },
+        if !silent.is_empty() {
+            return Seen::NotYet(format!("{} did not answer", silent.join(", ")));
+        }
+        let health = view.health();
+        let is_ready = |group: &Group| {
+            let is_followed = group.network.voters.majority(|voter| !group.missing.contains(&voter));
+            let awaits_table = health.has_several_groups() && group.wanted_leader.is_none();
+            group.leader.is_some() && is_followed && !awaits_table
+        };
+        match health.groups().iter().find(|group| !is_ready(group)) {
+            Some(group) if health.has_several_groups() => {
+                Seen::NotYet(format!("group {} elected no leader", group.id.0))
+            }
+            Some(_) => Seen::NotYet("no leader was elected".to_owned()),
+            None => Seen::Done(view),
         }
     })
     .await
@@ -127,12 +171,13 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
         committed = committed.or_else(|| view.leader().map(|leader| leader.commit));
         let has_caught_up = view.row(name).ok().and_then(|row| row.status.as_ref()).is_some_and(|status| {
             let node = NodeId(status.node);
-            let mut groups =
-                view.groups().into_iter().zip(&status.groups).filter(|(group, _)| group.replicas.contains(&node));
+            let health = view.health();
+            let mut groups = health.groups().iter().filter(|group| group.replicas.contains(&node));
             committed.is_some_and(|committed| status.applied >= committed)
-                && groups.all(|(group, own)| {
+                && groups.all(|group| {
+                    let commit = reports::replica(status, group.id).map_or(0, |own| own.commit);
                     let works = group.leader.is_some() && !group.missing.contains(&node);
-                    works && own.commit >= *of_groups.entry(group.id).or_insert(group.commit)
+                    works && commit >= *of_groups.entry(group.id).or_insert(group.commit)
                 })
         });
         match has_caught_up {

@@ -18,22 +18,23 @@ impl InGroup {
         self.group.map_or(GroupId::FIRST, GroupId)
     }
 
+    /// Selects this group, unless one is named already.
+    pub fn default_to(self, group: GroupId) -> Option<InGroup> {
+        self.group.is_none().then_some(InGroup { group: Some(group.0) })
+    }
+
     /// Returns a target whose calls go to the group.
     pub async fn select(self, target: Target) -> Result<Target, Failure> {
         if self.group.is_none() {
             return Ok(target);
         }
         let view = View::gather(&target).await.reached()?;
-        check(&view, self.id())?;
+        view.health().find_group(self.id())?;
         Ok(Target { members: view.rows.into_iter().map(|row| row.member).collect(), group: Some(self.id()), ..target })
     }
 }
 
 /// Fails unless the cluster has the group.
-pub fn check(view: &View, GroupId(id): GroupId) -> Result<(), String> {
-    match view.groups().len().max(1) as u64 {
-        count if (1..=count).contains(&id) => Ok(()),
-        1 => Err(format!("no group {id}: the cluster has one group")),
-        count => Err(format!("no group {id}: the cluster has groups 1 to {count}")),
-    }
+pub fn check(view: &View, id: GroupId) -> Result<(), String> {
+    view.health().find_group(id).map(drop)
 }

@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Files},
-    client::{Client, Credentials, Keys, SessionPool},
+    client::{Client, ClusterCredentials, Credentials, Keys, SessionPool},
     cluster::{ClusterFile, NodeEntry, check_address},
     ids::GroupId,
     plain::plain,
@@ -44,8 +44,8 @@ pub struct Target {
     /// The one option that says where this cluster is, also if the environment named it.
     pub location: ClusterArgs,
     pub caller: Caller,
-    /// For connections to the nodes.
-    pub credentials: Credentials,
+    /// For connections to the nodes. They name the cluster, if there is a file.
+    pub credentials: ClusterCredentials,
     /// The group that all calls go to, if one was selected.
     pub group: Option<GroupId>,
     /// See [`ClusterArgs::ignores_environment`].
@@ -165,7 +165,7 @@ impl ClusterArgs {
 
 impl Target {
     pub fn has_tls(&self) -> bool {
-        !matches!(self.credentials, Credentials::None)
+        self.credentials.has_tls()
     }
 
     /// The cluster that the command line or the environment names, or else the one that is installed on this machine.
@@ -217,23 +217,28 @@ impl Target {
             }
             None => variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()),
         };
+        let mut credentials = target.credentials.unbound().clone();
         if let Some(token) = token {
             let authorities = target.authorities(cluster_args)?;
-            target.credentials = Credentials::with_token(&authorities, &token)?;
+            credentials = Credentials::with_token(&authorities, &token)?;
             target.flags.extend(["--ca".to_owned(), whole(&authorities)]);
         } else if cluster_args.ca.is_some() {
             return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN or --token-file".into()));
         } else if let Some(path) = cluster_args.cert.clone().or_else(|| variable("RAFTDECK_CERT").map(PathBuf::from)) {
-            target.credentials = Credentials::load(&Files::beside(&path));
+            credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), whole(&path)]);
         }
         // Nodes in containers know each other by names that this machine may not know, and its own ports lead to them.
         if let (None, Some((host, _))) = (&target.file, target.members.first().and_then(|m| m.api.rsplit_once(':'))) {
-            target.credentials = target.credentials.forwarded_by(host.trim_matches(['[', ']']));
+            credentials = credentials.forwarded_by(host.trim_matches(['[', ']']));
         }
-        if let Credentials::Unusable(why) = &target.credentials {
+        if let Credentials::Unusable(why) = &credentials {
             return Err(why.into());
         }
+        target.credentials = match &target.file {
+            Some(file) => credentials.for_cluster(&file.cluster_id),
+            None => credentials.into(),
+        };
         Ok(target)
     }
 
@@ -249,12 +254,12 @@ impl Target {
         Ok(tls.folder(&cluster_args.cluster_file("a token")?).join(AUTHORITIES))
     }
 
-    pub(crate) fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
+    fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         match cluster_args.find(&variable) {
             Found::File(path) => {
                 let flags = ["--cluster".to_owned(), whole(&path)].into();
                 let file = ClusterFile::load(&path)?;
-                let credentials = installed::credentials(&file, &path);
+                let credentials = installed::credentials(&file, &path).for_cluster(&file.cluster_id);
                 let location = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
                 Ok(Target { directory: directory_of(&path), flags, location, credentials, ..Target::of_file(file) })
             }
@@ -272,7 +277,7 @@ impl Target {
 
     pub fn of_directory(directory: &ClusterDirectory) -> Target {
         let flags = ["--dir".to_owned(), whole(&directory.dir)].into();
-        let credentials = directory.credentials.clone();
+        let credentials = directory.credentials.clone().for_cluster(&directory.file.cluster_id);
         let location = ClusterArgs { dir: Some(directory.dir.clone()), ..ClusterArgs::default() };
         Target {
             directory: Some(directory.clone()),
@@ -283,11 +288,13 @@ impl Target {
         }
     }
 
-    /// Reads the folder of a local cluster again, because nodes may have joined.
+    /// Reads the folder of a local cluster again, because nodes may have joined, or a recovery may have changed its id.
     pub fn reloaded(&self) -> Result<Target, Failure> {
         let Some(directory) = &self.directory else { return Ok(self.clone()) };
-        let Target { members, file, directory, .. } = Target::of_directory(&ClusterDirectory::open(&directory.dir)?);
-        Ok(Target { members, file, directory, ..self.clone() })
+        let directory = ClusterDirectory::open(&directory.dir)?;
+        let credentials = self.credentials.unbound().clone().for_cluster(&directory.file.cluster_id);
+        let Target { members, file, directory, .. } = Target::of_directory(&directory);
+        Ok(Target { members, file, directory, credentials, ..self.clone() })
     }
 
     fn of_file(file: ClusterFile) -> Target {
@@ -298,14 +305,14 @@ impl Target {
             peer: Some(node.peer.to_string()),
         };
         let members = file.nodes.iter().map(member).collect();
-        let (flags, caller, credentials) = (Vec::new(), Caller::default(), Credentials::None);
+        let credentials = Credentials::None.for_cluster(&file.cluster_id);
         Target {
             members,
             file: Some(file),
             location: ClusterArgs::default(),
             directory: None,
-            flags,
-            caller,
+            flags: Vec::new(),
+            caller: Caller::default(),
             credentials,
             group: None,
             ignores_environment: false,
@@ -326,7 +333,8 @@ impl Target {
         }
         let apis: Vec<&str> = members.iter().map(|member| member.api.as_str()).collect();
         let flags = ["--connect".to_owned(), apis.join(",")].into();
-        let (caller, credentials) = (Caller::default(), Credentials::None);
+        let caller = Caller::default();
+        let credentials = ClusterCredentials::default();
         Ok(Target {
             members,
             file: None,
@@ -343,13 +351,13 @@ impl Target {
     }
 
     pub fn keys(&self) -> Result<Keys, Failure> {
-        let keys = Keys::new(&self.credentials, self.addresses())?;
+        let keys = self.credentials.keys(self.addresses())?;
         Ok(self.group.map_or_else(|| keys.clone(), |group| keys.in_group(group)))
     }
 
     /// A client that follows the leader.
     pub fn client(&self) -> Result<Client, Failure> {
-        let client = Client::with_credentials(self.credentials.clone(), self.addresses())?;
+        let client = self.credentials.client(self.addresses())?;
         Ok(self.group.map(|group| client.in_group(group)).unwrap_or(client))
     }
 

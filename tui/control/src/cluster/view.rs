@@ -1,24 +1,21 @@
-//! The cluster as its nodes describe it, and its leader.
-//!
-//! All nodes are asked at once. Their answers are views of the cluster at slightly different times, and some may be wrong: a
-//! leader that is cut off from the others takes itself for the leader for a while. So [`View::leader_id`] keeps an invariant: the leader
-//! is that of the **highest term**, and only if a **majority agrees**.
+//! The answers of all nodes, which are asked at once. [`View::health`] judges them.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use raftdeck_shared::{
-    client::{Credentials, NotConnected},
-    ids::NodeId,
+    client::NotConnected,
+    ids::{GroupId, NodeId},
     plain::plain,
-    wire::{self, LinkState, NodeStatus, ProblemCause, QueueStatus, Role},
+    wire::{self, LinkState, NodeStatus, ProblemCause, QueueStatus},
 };
 use raftdeck_types::ordered::Collect as _;
 
 use super::{
-    groups::{self, Group},
+    health::Health,
     one_node,
-    quorum::{Network, Nodes, Voters, hears},
+    quorum::hears,
+    reports::Reports,
     target::{Member, Target},
 };
 use crate::{failure::Failure, node_names::find_node};
@@ -113,6 +110,11 @@ impl View {
         Some(voters.contains(&node) || outgoing.contains(&node) || learners.iter().any(|l| l.node == node))
     }
 
+    /// Whether the cluster file lists a node that is not a member.
+    pub fn is_removed(&self, row: &Row) -> bool {
+        row.id().and_then(|id| self.has_member(id)) == Some(false)
+    }
+
     /// Fails if no node answered.
     pub fn reached(self) -> Result<View, Failure> {
         if self.statuses().next().is_some() {
@@ -151,61 +153,29 @@ impl View {
         self.statuses().filter(|status| !status.voters.is_empty()).max_by_key(|status| log_end(status))
     }
 
-    /// The voters, as the newest log has them; where no node names any, all that are listed.
-    pub fn voters(&self) -> Voters {
-        match self.newest() {
-            Some(status) => Voters::of_status(status),
-            None => {
-                Voters { current: self.rows.iter().filter_map(Row::id).map(NodeId).collect_set(), ..Voters::default() }
-            }
-        }
+    pub fn health(&self) -> Health {
+        let listed = self.rows.iter().filter_map(Row::id).map(NodeId).collect_set();
+        Health::of(&Reports { listed, ..Reports::of_statuses(self.statuses()) })
     }
 
-    /// Which nodes run and can vote, and which links work.
-    pub fn network(&self) -> Network {
-        Network::of_group(self.voters(), self.statuses())
-    }
-
-    /// The leader of the highest term that has one, if a majority agrees (of the nodes asked, if those were fewer than all). A
-    /// leader that was asked must agree too, or still be heard: followers name a dead leader until they start an election.
+    /// The leader of the group that the target has selected.
     pub fn leader_id(&self) -> Option<u64> {
-        let newest = self.statuses().filter(|status| status.leader != 0).max_by_key(|status| status.term)?;
-        let (term, leader) = (newest.term, newest.leader);
-        let agrees = |status: &&NodeStatus| status.term == term && status.leader == leader;
-        let mut agree: Nodes = self.statuses().filter(agrees).map(|status| NodeId(status.node)).collect_set();
-        let is_in_contact = self.statuses().filter(agrees).all(|status| hears(status, leader));
-        agree.extend(is_in_contact.then_some(NodeId(leader)));
-        let is_majority = self.voters().majority(|voter| agree.contains(&voter)) || agree.len() > self.rows.len() / 2;
-        let leads = |status: &NodeStatus| status.term == term && status.role == i32::from(Role::Leader);
-        let asked = self.rows.iter().find(|row| row.id() == Some(leader));
-        let itself = asked.is_none_or(|row| row.status.as_ref().map_or(is_in_contact, leads));
-        (itself && is_majority).then_some(leader)
+        let health = self.health();
+        let selected = GroupId(self.statuses().next()?.group);
+        health.group(selected).unwrap_or(health.first()).leader.map(|leader| leader.0)
     }
 
     /// A leader of any group that was asked and did not answer. Other nodes only redirect to it, so requests may fail.
     pub fn unreachable_leader(&self) -> Option<&Row> {
-        let leaders: Nodes =
-            self.groups().iter().filter_map(|group| group.leader).chain(self.leader_id().map(NodeId)).collect_set();
-        self.rows.iter().find(|row| row.status.is_none() && row.id().is_some_and(|id| leaders.contains(&NodeId(id))))
+        let health = self.health();
+        let leads = |id: u64| health.groups().iter().any(|group| group.leader == Some(NodeId(id)));
+        self.rows.iter().find(|row| row.status.is_none() && row.id().is_some_and(leads))
     }
 
     /// The status of the leader, if it was asked.
     pub fn leader(&self) -> Option<&NodeStatus> {
         let leader = self.leader_id()?;
         self.statuses().find(|status| status.node == leader)
-    }
-
-    /// The groups, if there are several.
-    pub fn groups(&self) -> Vec<Group> {
-        groups::of(self.statuses())
-    }
-
-    /// The same view, in which the nodes of a cluster with one group list that group, too.
-    pub fn listing_groups(mut self) -> View {
-        for status in self.rows.iter_mut().filter_map(|row| row.status.as_mut()).filter(|own| own.groups.is_empty()) {
-            status.groups = vec![groups::only(status)];
-        }
-        self
     }
 
     /// The nodes that an operator wants empty, by the newest placement table.
@@ -254,7 +224,7 @@ async fn ask_once(target: &Target, members: &[Member], timeout: Duration) -> (Vi
     let (mut rows, mut unreached, mut ended) = (Vec::new(), Vec::new(), Vec::new());
     for (member, answer) in members.iter().zip(answers) {
         if let Err(status) = &answer {
-            let why = NotConnected::of_first_call(status, !matches!(credentials, Credentials::None));
+            let why = NotConnected::of_first_call(status, credentials.has_tls());
             ended.extend(member.id.filter(|_| why.cause == ProblemCause::ClosedPort));
             unreached.push((member.api.clone(), why));
         }

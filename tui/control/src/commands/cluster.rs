@@ -1,41 +1,30 @@
 //! What a command needs to know of the cluster. The command line asks all nodes; the console knows it already.
 
 use raftdeck_shared::{
-    faults::WHOLE_PPM,
     ids::{GroupId, NodeId},
-    wire::{self, QueueStatus, fault_spec::Fault},
+    plain::plain,
 };
 
 use crate::{
     cluster::{
-        Target, View,
+        Health, Target, View,
         groups::Group,
         quorum::{Network, Nodes},
     },
     failure::Failure,
     node_names::find_node,
-    read::{
-        Reader, Routes,
-        queues::{self, Queue},
-    },
 };
 
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    pub network: Network,
-    /// Empty if there is only one.
-    pub groups: Vec<Group>,
+    pub health: Health,
     /// The group that the console shows.
     pub shown_group: Option<GroupId>,
-    pub leader: Option<NodeId>,
-    /// The injected faults that have not ended. Some of them do not show in `network` yet.
-    pub faults: Vec<(NodeId, Fault)>,
-    /// The longest of all nodes, 0 if none is known: a fault that lasts longer costs the leader its followers.
-    pub election_timeout_ms: u64,
     /// Nodes can be started on this machine.
     pub is_local: bool,
-    pub queues: Vec<QueueStatus>,
+    /// The local nodes that are known to have no process.
+    pub stopped: Nodes,
 }
 
 #[derive(Clone, Debug)]
@@ -45,17 +34,23 @@ pub struct Node {
     pub api: String,
     /// None: it does not answer.
     pub takes_faults: Option<bool>,
+    /// Why the program at its address refuses this client, if that is known.
+    pub refusal: Option<String>,
 }
 
-/// Assumed if no node says its own.
-const ELECTION_TIMEOUT_MS: u64 = 1_000;
+/// Maximum number of groups that a text names.
+const GROUPS_NAMED_MAX: usize = 12;
 
 pub(crate) const FAULTS_OFF: &str =
     "fault injection is off; set enable_faults = true in cluster.toml and restart the nodes";
 
 impl Node {
     pub fn check_reachable(&self) -> Result<(), String> {
-        self.takes_faults.map(drop).ok_or_else(|| format!("{} is not reachable at {}", self.name, self.api))
+        if self.takes_faults.is_some() {
+            return Ok(());
+        }
+        let why = self.refusal.as_ref().map(|why| format!(": {}", plain(why))).unwrap_or_default();
+        Err(format!("{} is not reachable at {}{why}", self.name, self.api))
     }
 
     pub fn check_faults(&self) -> Result<(), String> {
@@ -73,49 +68,28 @@ impl Cluster {
         Ok(Cluster::of(target, &View::gather(target).await.reached()?))
     }
 
-    /// Also describes a local cluster whose nodes are all down, because they can be started.
-    pub async fn for_preview(target: &Target) -> Result<Cluster, Failure> {
-        let view = View::gather(target).await;
-        let view = if target.directory.is_some() { view } else { view.reached()? };
-        let mut cluster = Cluster::of(target, &view);
-        if let Ok(read) = queues::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await {
-            cluster.queues = read.found.iter().map(Queue::sum).collect();
-        }
-        Ok(cluster)
-    }
-
-    pub(super) fn of(target: &Target, view: &View) -> Cluster {
+    pub fn of(target: &Target, view: &View) -> Cluster {
+        let refusal = |api: &str| view.unreached.iter().find(|(address, why)| address == api && why.is_refusal());
         let nodes = view.rows.iter().map(|row| Node {
             id: row.id().map(NodeId),
             name: row.name(),
             api: row.member.api.clone(),
             takes_faults: row.status.as_ref().map(|status| status.faults_enabled),
+            refusal: refusal(&row.member.api).map(|(_, why)| why.detail.clone()),
         });
+        let mut stopped = Nodes::new();
+        if let Some(directory) = &target.directory {
+            stopped.extend(
+                directory.file.nodes.iter().filter(|node| directory.process(node).is_none()).map(|node| node.id),
+            );
+        }
         Cluster {
+            stopped,
             nodes: nodes.collect(),
-            network: view.network(),
-            groups: view.groups(),
+            health: view.health(),
             shown_group: None,
-            faults: view.statuses().flat_map(|status| Cluster::faults_of(status.node, &status.faults)).collect(),
-            leader: view.leader_id().map(NodeId),
-            election_timeout_ms: view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default(),
             is_local: target.directory.is_some(),
-            queues: view.queues().to_vec(),
         }
-    }
-
-    pub fn faults_of(node: u64, active: &[wire::Fault]) -> impl Iterator<Item = (NodeId, Fault)> {
-        active.iter().filter_map(move |fault| Some((NodeId(node), fault.spec.as_ref()?.fault?)))
-    }
-
-    /// The network if the active faults and `further` ones do their worst.
-    pub(super) fn worst_network(&self, further: &[(NodeId, Fault)]) -> Network {
-        let mut network = self.network.clone();
-        let timeout_ms = Some(self.election_timeout_ms).filter(|ms| *ms > 0).unwrap_or(ELECTION_TIMEOUT_MS);
-        for (node, fault) in self.faults.iter().chain(further) {
-            assume_worst(&mut network, *node, fault, timeout_ms);
-        }
-        network
     }
 
     pub fn node(&self, name: &str) -> Result<&Node, String> {
@@ -140,11 +114,39 @@ impl Cluster {
         ids.into_iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(between)
     }
 
-    /// Describes a quorum in one line: the nodes that are connected, whether they are enough, and which are missing.
-    pub fn describe(&self, network: &Network) -> String {
-        if !self.groups.is_empty() {
-            return super::group_effect::describe(self, network);
+    /// Names the groups of a kind, if there are any.
+    pub fn group_names(&self, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
+        group_names(&self.health, is_meant)
+    }
+
+    /// Describes the present quorum in one line.
+    pub fn quorum(&self) -> String {
+        self.describe_quorum(&self.health)
+    }
+
+    /// Describes the quorum of a present or predicted health in one line.
+    pub fn describe_quorum(&self, health: &Health) -> String {
+        if !health.has_several_groups() {
+            return self.describe_voters(&health.first().network);
         }
+        let all = health.groups().len();
+        let kept = health.groups().iter().filter(|group| group.has_quorum()).count();
+        match group_names(health, |group| !group.has_quorum()) {
+            None => format!("quorum in all {all} groups"),
+            Some(lost) if kept == 0 => format!("NO QUORUM in {lost}"),
+            Some(lost) => format!("NO QUORUM in {lost}; quorum in {kept} of {all} groups"),
+        }
+    }
+
+    /// The warning of a plan that takes a quorum away. `cause` is the subject of its sentence.
+    pub fn quorum_warning(&self, cause: &str, after: &Health) -> Option<String> {
+        let groups = self.group_names(|group| group.loses_quorum(after))?;
+        let affected = if after.has_several_groups() { &groups } else { "the cluster" };
+        Some(format!("{cause} leaves {affected} without a quorum"))
+    }
+
+    /// Says which voters are connected, whether they are enough, and which are missing.
+    fn describe_voters(&self, network: &Network) -> String {
         let best = network.strongest();
         let share = network.voters.share(|voter| best.contains(&voter));
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
@@ -164,41 +166,29 @@ impl Cluster {
     }
 }
 
-/// Changes a network as a fault can at its worst.
-fn assume_worst(network: &mut Network, at: NodeId, fault: &Fault, timeout_ms: u64) {
-    match fault {
-        Fault::Kill(_) | Fault::Pause(_) | Fault::DiskFull(_) | Fault::FailedFsync(_) => *network = network.without(at),
-        Fault::DiskStall(stall) if u64::from(stall.write_ms) >= timeout_ms => *network = network.without(at),
-        Fault::Cut(cut) => network.cut(at, NodeId(cut.peer)),
-        // A leader needs the answers: a link in one direction is none.
-        Fault::OneWayCut(cut) => network.cut(at, NodeId(cut.peer)),
-        Fault::Link(link) if link.loss_ppm >= WHOLE_PPM || link.flap_ms > 0 => network.cut(at, NodeId(link.peer)),
-        // No vote returns in time.
-        Fault::Link(link) if 2 * u64::from(link.delay_ms) + u64::from(link.jitter_ms) >= timeout_ms => {
-            network.cut(at, NodeId(link.peer));
-        }
-        Fault::Link(_) | Fault::DiskStall(_) | Fault::LowDisk(_) | Fault::Clock(_) | Fault::ElectionTimeout(_) => {}
+fn group_names(health: &Health, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
+    let meant = health.groups().iter().filter(|group| is_meant(group));
+    let names = Vec::from_iter(meant.map(|group| group.id.to_string()));
+    match names.len() {
+        0 => None,
+        all @ 2.. if all == health.groups().len() => Some(format!("all {all} groups")),
+        1..=GROUPS_NAMED_MAX => Some(names.join(" ")),
+        many => Some(format!("{} and {} more", names[..GROUPS_NAMED_MAX].join(" "), many - GROUPS_NAMED_MAX)),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_preview_counts_the_active_faults_and_a_delay_that_no_election_survives() {
-        let survives_kill = |active: Fault| {
-            let mut cluster =
-                Cluster { faults: vec![(NodeId(2), active)], election_timeout_ms: 600, ..Cluster::default() };
-            cluster.network.up = [1, 2, 3].map(NodeId).into();
-            cluster.network.voters.current.clone_from(&cluster.network.up);
-            cluster.worst_network(&[(NodeId(1), Fault::Kill(wire::KillFault {}))]).has_quorum()
+impl Cluster {
+    /// A local cluster of n1, n2 and so on, of which those with a status answer and take faults.
+    pub(crate) fn of_statuses(nodes: u64, statuses: &[raftdeck_shared::wire::NodeStatus]) -> Cluster {
+        let node = |id| Node {
+            id: Some(NodeId(id)),
+            name: format!("n{id}"),
+            api: format!("h:{id}"),
+            takes_faults: statuses.iter().any(|status| status.node == id).then_some(true),
+            refusal: None,
         };
-        let link =
-            |delay_ms, loss_ppm| Fault::Link(wire::LinkFault { peer: 3, delay_ms, loss_ppm, ..Default::default() });
-        assert!(survives_kill(link(50, 1_000)));
-        for fault in [link(0, WHOLE_PPM), link(400, 0), Fault::DiskFull(Default::default())] {
-            assert!(!survives_kill(fault), "{fault:?}");
-        }
+        let nodes = (1..=nodes).map(node).collect();
+        Cluster { nodes, health: Health::of_statuses(statuses), is_local: true, ..Cluster::default() }
     }
 }

@@ -1,5 +1,6 @@
 //! The old value that the operator has confirmed, for requests that cannot carry a condition to the node.
 
+use super::context::Context;
 use crate::failure::Failure;
 
 /// What a command expects to find before it changes it.
@@ -15,6 +16,14 @@ pub enum Condition<T> {
 }
 
 impl<T: PartialEq> Condition<T> {
+    /// Expects the value that the preview has shown, if a person has confirmed that preview.
+    pub fn if_confirmed(shown: Option<T>, context: &Context) -> Condition<T> {
+        match shown {
+            Some(shown) if context.is_confirmed() => Condition::Unchanged(shown),
+            _ => Condition::Always,
+        }
+    }
+
     /// Fails if `current` differs from the confirmed value. Without such a value, nothing is read.
     pub async fn check(&self, what: &str, current: impl Future<Output = Result<T, Failure>>) -> Result<(), Failure> {
         match self {

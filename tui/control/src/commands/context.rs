@@ -1,13 +1,46 @@
-//! What a command runs with: its cluster and its output.
+//! What a command runs with: its cluster, its output, and how much its caller needs the facts of a preview.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::time::timeout;
 
 use crate::{
     caller::Caller,
-    cluster::{ClusterArgs, Target, other_cluster},
+    cluster::{ClusterArgs, Target},
     failure::Failure,
     out::Out,
 };
+
+/// A fact for a warning delays a script by at most this long.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A fact for a hint delays any command by at most this long.
+const HINT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How much the caller needs a fact without which the change could still be made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    Unused,
+    /// The command goes on without the fact after an error, or after this time.
+    Optional(Duration),
+    Required,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Needs {
+    pub(super) warning: Need,
+    pub(super) preview: Need,
+}
+
+impl Needs {
+    pub(super) const SCRIPT: Needs = Needs { warning: Need::Optional(WARNING_TIMEOUT), preview: Need::Unused };
+
+    /// A dry run and a confirmation of the console exist to show the facts.
+    pub(super) const ALL: Needs = Needs { warning: Need::Required, preview: Need::Required };
+}
 
 #[derive(Clone, Debug)]
 pub struct Context {
@@ -18,8 +51,10 @@ pub struct Context {
     found: Arc<OnceLock<Target>>,
     /// The command line is about to change that cluster.
     is_change: bool,
-    /// Another cluster answers at the addresses of the cluster file.
-    refusal: Option<String>,
+    needs: Needs,
+    /// Why a fact for a warning could not be read.
+    missing_fact: Arc<OnceLock<String>>,
+    is_confirmed: bool,
 }
 
 impl Context {
@@ -29,7 +64,9 @@ impl Context {
             out: Out::new(Caller::CommandLine, json),
             found: Arc::default(),
             is_change,
-            refusal: None,
+            needs: Needs::SCRIPT,
+            missing_fact: Arc::default(),
+            is_confirmed: false,
         }
     }
 
@@ -40,31 +77,61 @@ impl Context {
             out: Out::new(target.caller.clone(), json),
             found: Arc::new(target.clone().into()),
             is_change: false,
-            refusal: None,
+            needs: Needs::SCRIPT,
+            missing_fact: Arc::default(),
+            is_confirmed: false,
         }
     }
 
-    /// Returns the same context without output.
-    pub(super) fn silent(&self) -> Context {
-        Context { out: Out::new(Caller::Silent, false), ..self.clone() }
+    pub(super) fn needing(&self, needs: Needs) -> Context {
+        Context { needs, ..self.clone() }
     }
 
-    /// Returns the context for a change. It gives no target if the change could reach another cluster.
-    pub(super) async fn checked(&self) -> Context {
-        let target = match self.found.get() {
-            Some(target) => Some(target.clone()),
-            // A pipe can be read only once.
-            None if self.cluster_args.cluster.as_ref().is_some_and(|path| !path.is_file()) => None,
-            None => Target::without_certificate(&self.cluster_args).ok(),
-        };
-        let Some(file) = target.and_then(|target| target.file) else { return self.clone() };
-        Context { refusal: Box::pin(other_cluster::find(&file)).await, ..self.clone() }
+    pub(super) fn confirmed(&self) -> Context {
+        Context { is_confirmed: true, ..self.clone() }
+    }
+
+    /// Whether a person has seen the plan and said yes. Only then must a change fail if its facts are out of date: scripts that
+    /// race each other have confirmed nothing.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    /// Reads a fact from which a warning may follow. A script that cannot have it runs anyway, and is told so.
+    pub async fn for_warning<T>(
+        &self,
+        read: impl Future<Output = Result<T, impl Into<Failure>>>,
+    ) -> Result<Option<T>, Failure> {
+        match read_fact(self.needs.warning, read).await {
+            Err(why) if self.needs.warning != Need::Required => {
+                self.missing_fact.get_or_init(|| why.message().to_owned());
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
+    /// Reads a fact that only describes the change, unless nobody would see it.
+    pub async fn for_preview<T>(
+        &self,
+        read: impl Future<Output = Result<T, impl Into<Failure>>>,
+    ) -> Result<Option<T>, Failure> {
+        match read_fact(self.needs.preview, read).await {
+            Err(_) if self.needs.preview != Need::Required => Ok(None),
+            read => read,
+        }
+    }
+
+    /// Reads a fact that nobody misses, such as the names among which a typo is looked up.
+    pub async fn for_hint<T>(&self, read: impl Future<Output = Result<T, impl Into<Failure>>>) -> Option<T> {
+        read_fact(Need::Optional(HINT_TIMEOUT), read).await.unwrap_or_default()
+    }
+
+    pub(super) fn missing_fact(&self) -> Option<&String> {
+        self.missing_fact.get()
     }
 
     pub fn target(&self) -> Result<Target, Failure> {
-        if let Some(refusal) = &self.refusal {
-            return Err(refusal.clone().into());
-        }
         let target = match self.found.get() {
             Some(target) => target,
             None => {
@@ -73,6 +140,15 @@ impl Context {
             }
         };
         Ok(Target { caller: self.out.caller.clone(), ..target.clone() })
+    }
+
+    /// Returns the target of a trial, which must not break the installed cluster by accident.
+    pub fn named_target(&self) -> Result<Target, Failure> {
+        if self.found.get().is_none() {
+            let named = Target::find_named(&self.cluster_args)?;
+            self.found.get_or_init(|| named);
+        }
+        self.target()
     }
 
     fn find(&self) -> Result<Target, Failure> {
@@ -89,5 +165,45 @@ impl Context {
     /// Names the cluster, if the command has asked for it.
     pub fn cluster_name(&self) -> Option<String> {
         self.found.get().map(Target::name)
+    }
+}
+
+async fn read_fact<T>(
+    need: Need,
+    read: impl Future<Output = Result<T, impl Into<Failure>>>,
+) -> Result<Option<T>, Failure> {
+    let answer = match need {
+        Need::Unused => return Ok(None),
+        Need::Optional(limit) => {
+            timeout(limit, Box::pin(read)).await.map_err(|_| format!("no answer within {} s", limit.as_secs()))?
+        }
+        Need::Required => Box::pin(read).await,
+    };
+    answer.map(Some).map_err(Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_preview_fails_for_an_optional_fact() {
+        let denied = || ready(Err::<(), _>("denied"));
+        let hanging = pending::<Result<(), Failure>>;
+        let script = Context::of_command_line(ClusterArgs::default(), false, true);
+        assert_eq!(script.for_preview(hanging()).await, Ok(None));
+        assert_eq!(script.for_hint(denied()).await, None);
+        assert_eq!(script.missing_fact(), None);
+        assert_eq!(script.for_warning(denied()).await, Ok(None));
+        assert_eq!(script.missing_fact().unwrap(), "denied");
+
+        let impatient = script.needing(Needs { warning: Need::Optional(Duration::ZERO), ..Needs::SCRIPT });
+        assert_eq!(impatient.for_warning(hanging()).await, Ok(None));
+
+        let dry_run = script.needing(Needs::ALL);
+        assert_eq!(dry_run.for_warning(denied()).await, Err("denied".into()));
+        assert_eq!(dry_run.for_preview(denied()).await, Err("denied".into()));
     }
 }

@@ -1,9 +1,8 @@
-//! The trait that every command implements.
+//! The trait of a command that only reads, and what it has in common with a [`Change`](super::Change).
 
-use raftdeck_shared::identity::Role;
+use raftdeck_shared::{identity::Role, ids::GroupId};
 use serde_json::Value;
 
-use super::cluster::Cluster;
 use crate::{failure::Failure, out::Out};
 
 // Every command needs these.
@@ -15,7 +14,7 @@ pub type Roles = &'static [Role];
 
 pub const ANYBODY: Roles = &Role::ALL;
 
-/// A command: its arguments, who may run it, what it changes, and how it runs.
+/// A command that changes no cluster: its arguments, who may run it, and how it runs.
 pub trait Execute: clap::Args + Send + Sync + 'static {
     /// The roles to which the console offers it. The nodes check each request themselves.
     const ROLES: Roles;
@@ -25,26 +24,11 @@ pub trait Execute: clap::Args + Send + Sync + 'static {
 
     const RUNS: Runs = Runs::InProcess;
 
-    const SHOWN: Shown = if matches!(Self::IMPACT, Impact::ReadOnly) { Shown::Page } else { Shown::Message };
+    const SHOWN: Shown = Shown::Page;
 
-    /// Returns what events and recordings name instead of its arguments, if those may contain secrets.
-    fn subject(&self) -> Option<&str> {
+    /// Returns the same command for the group that the console shows, if it reads one group and names none.
+    fn in_group(&self, _: GroupId) -> Option<Self> {
         None
-    }
-
-    /// Whether the console asks first. Only a change that takes nothing away runs at once.
-    fn asks(&self) -> bool {
-        true
-    }
-
-    /// Whether these arguments make a changing command a mere list.
-    fn only_reads(&self) -> bool {
-        false
-    }
-
-    /// Refuses arguments that work only in a shell.
-    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
-        Ok(())
     }
 
     /// Runs it and waits until it is done. Dropping the future stops it.

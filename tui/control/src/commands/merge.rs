@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::preview::Difference;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
 pub struct Merge {
     /// Change only what is named, and keep the rest
     #[arg(id = "merge", long)]

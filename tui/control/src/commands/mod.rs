@@ -1,10 +1,11 @@
 //! The command system, and the commands that operate a cluster.
 //!
-//! The command line and the console parse the same words into the same [`Command`], and run it in their own process.
+//! The command line and the console make the same [`Command`], and run it in their own process.
 //!
-//! To add a command, write a file with its arguments and their [`Execute`], and add a line to [`VERBS`]. A change also
-//! needs its [`preview`]. Help, parser, palette, dialog, `--dry-run` and read-only mode follow from it.
+//! To add a command, write a file with its arguments, implement [`Change`] for them, or [`Execute`] if it only reads, and add a
+//! line to [`VERBS`]. Help, parser, palette, dialog, `--dry-run` and read-only mode follow from that.
 
+pub mod change;
 pub mod child;
 pub mod cluster;
 pub(crate) mod command;
@@ -13,9 +14,12 @@ mod context;
 pub mod execute;
 mod merge;
 pub mod operation;
+mod planned;
 pub mod preview;
 pub mod shell;
+mod value;
 mod verb;
+pub mod words;
 
 /// Commands that cause faults, and the one that ends them.
 pub mod faults {
@@ -29,31 +33,37 @@ pub mod faults {
     pub mod timed;
     pub mod timeout;
 }
-mod group_effect;
 
 /// Commands on jobs, queues and workers.
 pub mod jobs {
+    mod bulk;
+    mod by_id;
     pub mod cancel;
     pub mod change_job;
     mod dependents;
     pub mod event;
     pub mod filter;
     pub mod limit;
+    pub mod names;
     pub mod pause;
     pub mod purge;
     pub mod quiet;
     pub mod retry;
+    mod retry_effects;
+    pub mod selected;
     pub mod selection;
+    mod undo;
 }
 
 /// Commands on the members of a cluster and on their replicas.
 pub mod members {
     pub mod add;
+    mod checks;
     pub mod drain;
     pub mod move_replica;
+    mod older_leader;
     pub mod remove;
     pub mod restart;
-    mod retention;
     pub mod snapshot;
     pub mod transfer;
 }
@@ -65,70 +75,68 @@ use self::{
 };
 
 pub use self::{
+    change::{Adjustable, Change, Risk, Statuses},
     cluster::{Cluster, Node},
     command::Command,
     condition::Condition,
     execute::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, Shown, roles},
     merge::Merge,
-    preview::{Bound, BoundPreview, Difference, LivePreview, Preview},
+    operation::{Chosen, ForRows},
+    preview::{Difference, Preview},
     verb::Verb,
 };
 
 /// The commands of this crate, which scenarios also run. The program adds its own to them.
 pub static VERBS: &[Verb] = &[
-    Verb::bound::<cancel::Cancel>(
+    Verb::on_rows::<cancel::Cancel>(
         "cancel",
         "Cancel jobs, e.g. `cancel 17`, or all that match: `cancel --queue mail --state available`",
     ),
-    Verb::bound::<retry::Retry>(
+    Verb::on_rows::<retry::Retry>(
         "retry",
         "Retry jobs now, e.g. `retry 17`, or all that match: `retry --state discarded --handler mail`",
     ),
-    Verb::bound::<change_job::Terminate>("terminate", "Cancel jobs at once, without waiting for their workers"),
-    Verb::bound::<change_job::Suspend>(
+    Verb::on_rows::<change_job::Terminate>("terminate", "Cancel jobs at once, without waiting for their workers"),
+    Verb::on_rows::<change_job::Suspend>(
         "suspend",
         "Keep waiting jobs from starting, e.g. `suspend 17` or `suspend --handler mail`",
     ),
-    Verb::bound::<change_job::Unsuspend>("unsuspend", "Let suspended jobs start"),
-    Verb::bound::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish"),
-    Verb::live::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start"),
-    Verb::live::<pause::Resume>("resume", "Resume a paused queue"),
-    Verb::bound::<limit::Limit>(
+    Verb::on_rows::<change_job::Unsuspend>("unsuspend", "Let suspended jobs start"),
+    Verb::on_rows::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish"),
+    Verb::on_rows::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start"),
+    Verb::on_rows::<pause::Resume>("resume", "Resume a paused queue"),
+    Verb::on_rows::<limit::Limit>(
         "limit",
         "Limit how many jobs of a queue run, start or wait, e.g. `limit mail --merge --rate 100/1m`",
     ),
-    Verb::live::<event::Event>("event", "Unblock the jobs that wait for an event"),
-    Verb::bound::<purge::Purge>(
+    Verb::change::<event::Event>("event", "Unblock the jobs that wait for an event"),
+    Verb::on_rows::<purge::Purge>(
         "purge",
         "Delete finished jobs, e.g. `purge --queue mail --state completed --older-than 1h`",
     ),
-    Verb::live::<restart::Restart>("restart", "Restart one local node").on_nodes(),
-    Verb::live::<add::Add>("add", "Add a node: start one here, or join one that is already running"),
-    Verb::live::<remove::Remove>("remove", "Remove a node from the cluster").on_nodes(),
-    Verb::live::<transfer::Transfer>("transfer", "Move leadership to another node"),
-    Verb::live::<drain::Drain>("drain", "Move all replicas off a node, in a cluster with several groups").on_nodes(),
-    Verb::live::<move_replica::Move>(
+    Verb::on_rows::<restart::Restart>("restart", "Restart one local node"),
+    Verb::change::<add::Add>("add", "Add a node: start one here, or join one that is already running"),
+    Verb::on_rows::<remove::Remove>("remove", "Remove a node from the cluster"),
+    Verb::on_rows::<transfer::Transfer>("transfer", "Move leadership to another node"),
+    Verb::on_rows::<drain::Drain>("drain", "Move all replicas off a node, in a cluster with several groups"),
+    Verb::change::<move_replica::Move>(
         "move",
         "Move a replica of a group to another node, e.g. `move 7 n1 n4`; `transfer` moves its leader",
     ),
-    Verb::live::<snapshot::Snapshot>("snapshot", "Snapshot a node's state and compact its log"),
-    Verb::live::<kill::Kill>("kill", "Kill nodes abruptly (like kill -9), e.g. `kill leader` or `kill n1 n2`")
-        .on_nodes(),
-    Verb::live::<Timed<cut::Cut>>("cut", "Partition the network, e.g. `cut n1,n2 / n3,n4,n5` or `cut n4`")
-        .alias("partition")
-        .on_nodes(),
-    Verb::live::<Timed<link::Link>>(
+    Verb::change::<snapshot::Snapshot>("snapshot", "Snapshot a node's state and compact its log"),
+    Verb::on_rows::<kill::Kill>("kill", "Kill nodes abruptly (like kill -9), e.g. `kill leader` or `kill n1 n2`"),
+    Verb::on_rows::<Timed<cut::Cut>>("cut", "Partition the network, e.g. `cut n1,n2 / n3,n4,n5` or `cut n4`")
+        .alias("partition"),
+    Verb::change::<Timed<link::Link>>(
         "link",
         "Add latency, loss, duplicates or reordering between two nodes, or let their link flap",
-    )
-    .on_nodes(),
-    Verb::live::<Timed<disk::Disk>>("disk", "Slow down or fail a node's disk").on_nodes(),
-    Verb::live::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)")
-        .on_nodes()
+    ),
+    Verb::change::<Timed<disk::Disk>>("disk", "Slow down or fail a node's disk"),
+    Verb::change::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)")
         .alias("pause-node"),
-    Verb::live::<Timed<clock::Clock>>("clock", "Skew a node's clock").on_nodes(),
-    Verb::live::<timeout::Timeout>("timeout", "Expire a node's election timeout in group 1 now"),
-    Verb::live::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id").on_nodes(),
+    Verb::change::<Timed<clock::Clock>>("clock", "Skew a node's clock"),
+    Verb::on_rows::<timeout::Timeout>("timeout", "Expire a node's election timeout in group 1 now"),
+    Verb::on_rows::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id"),
 ];
 
 #[cfg(test)]

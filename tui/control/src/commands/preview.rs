@@ -1,4 +1,4 @@
-//! What a command would change. Every changing command implements [`LivePreview`] or [`BoundPreview`].
+//! What a command would change.
 //!
 //! The question of the console, `--dry-run` and the reply on the command line all show the same [`Preview`].
 
@@ -7,44 +7,10 @@ use std::fmt;
 use raftdeck_shared::{plain::plain, wire::JobSummary};
 use serde::Serialize;
 
-use super::{cluster::Cluster, context::Context, execute::Execute};
-use crate::{failure::Failure, text::row::Values};
+use crate::text::{row::Values, shell_line};
 
-/// A change whose effect follows from the statuses of the nodes. Its question follows the cluster while it is open.
-pub trait LivePreview: Execute {
-    /// Fails if the command would be refused.
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure>;
-}
-
-/// A change whose preview reads its objects.
-pub trait BoundPreview: Execute {
-    /// Whether an omission, such as an option that is left out or empty, can delete data, widen rights or lift a limit. The
-    /// command line then reads the preview also in a script, for its [`Preview::warnings`].
-    fn is_guarded(&self) -> bool;
-
-    /// Reads what the command would affect, without changing it.
-    fn bind(&self, context: &Context) -> impl Future<Output = Result<Bound<Self>, Failure>>;
-}
-
-/// A preview, and the command that affects only what the preview shows.
-#[derive(Debug)]
-pub struct Bound<C> {
-    pub(super) preview: Preview,
-    pub(super) command: Option<C>,
-}
-
-impl<C> Bound<C> {
-    pub fn to(preview: Preview, command: C) -> Bound<C> {
-        Bound { preview, command: Some(command) }
-    }
-
-    /// The arguments alone decide what the command affects, so it needs no condition.
-    pub fn as_given(preview: Preview) -> Bound<C> {
-        Bound { preview, command: None }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize)]
+/// A plan in words. The default is that of a plan whose optional facts were not read.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Preview {
     /// It names the objects.
     pub question: String,
@@ -54,9 +20,15 @@ pub struct Preview {
     pub changes: Vec<Difference>,
     /// What goes with the change, such as its effect on jobs.
     pub note: String,
-    /// What would be lost or opened although no argument asks for that.
+    /// What would be lost or opened although no argument asks for that. A person has to confirm these.
     pub warnings: Vec<String>,
+    /// Warnings that need no confirmation, such as that of a name that matches nothing.
+    pub hints: Vec<String>,
+    /// The command that restores the earlier state, if there is one. [`Preview::with_undo`] sets it.
     pub undo: String,
+    /// Why a part of the change will fail, while the rest is done. A dry run then fails too.
+    #[serde(skip)]
+    pub partial_failure: Option<String>,
     /// The cluster would have no quorum.
     pub loses_quorum: bool,
     /// The leader would lose its process or its quorum.
@@ -75,20 +47,22 @@ pub struct Preview {
 
 impl Preview {
     pub fn new(question: impl Into<String>, now: impl Into<String>, after: impl Into<String>) -> Preview {
-        Preview {
-            question: question.into(),
-            now: now.into(),
-            after: after.into(),
-            changes: Vec::new(),
-            note: String::new(),
-            warnings: Vec::new(),
-            undo: String::new(),
-            loses_quorum: false,
-            hits_leader: false,
-            deletes_all: false,
-            binding: Vec::new(),
-            summary: None,
-        }
+        Preview { question: question.into(), now: now.into(), after: after.into(), ..Preview::default() }
+    }
+
+    /// Names the command that restores the earlier state. `tui/tests/real/plans.rs` runs it, and compares the states.
+    pub fn with_undo(self, words: &[impl AsRef<str>]) -> Preview {
+        let words = Vec::from_iter(words.iter().map(|word| word.as_ref().to_owned()));
+        Preview { undo: shell_line(&words), ..self }
+    }
+
+    /// Whether it says more than its warnings.
+    pub fn is_described(&self) -> bool {
+        !self.question.is_empty()
+    }
+
+    pub fn all_warnings(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter().chain(&self.hints)
     }
 
     /// Whether the operator has to type a phrase instead of `y`.
@@ -105,7 +79,7 @@ impl Preview {
         ];
         parts.extend(self.changes.iter().map(|change| ("", change.to_string())));
         parts.push(("", self.note.clone()));
-        parts.extend(self.warnings.iter().map(|warning| ("warning", warning.clone())));
+        parts.extend(self.all_warnings().map(|warning| ("warning", warning.clone())));
         parts.push(("undo", self.undo.clone()));
         parts.retain(|(_, text)| !text.is_empty());
         parts.iter().map(|(label, text)| format!("  {label:9}{}", plain(text))).collect()

@@ -1,7 +1,7 @@
-//! Runs a command that comes from a shell, and shows its preview there.
+//! Runs a command that comes from a shell, and shows its plan there.
 //!
-//! A person is asked if the preview has warnings, and otherwise gets the preview below the reply. A script is never asked, and
-//! its command runs whatever becomes of the preview.
+//! A person is asked if the plan has warnings, and otherwise gets its preview below the reply. A script is never asked, and
+//! its command also runs without the facts that only a preview needs.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -9,14 +9,20 @@ use std::{
 };
 
 use raftdeck_shared::plain::plain;
-use tokio::time::timeout;
+use rustix::{process, termios};
 
-use super::{cluster::Cluster, command::Command, context::Context, execute::Shown, preview::Preview};
+use super::{
+    change::Risk,
+    cluster::Cluster,
+    command::Command,
+    context::{Context, Need, Needs},
+    execute::Shown,
+    preview::Preview,
+};
 use crate::failure::{Failure, print_to_stderr};
 
-/// A preview delays a command by at most this long, unless a person may have to be asked.
-const GUARDED_TIMEOUT: Duration = Duration::from_secs(5);
-const INFORMATIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The preview below a reply delays a command by at most this long for each fact.
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure> {
     if command.names_leader() {
@@ -25,75 +31,65 @@ pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure>
     if !command.changes_cluster() {
         return command.execute(context).await;
     }
-    // JSON is for programs, which may have a terminal too, as under `ssh -t`.
+    // JSON is for programs, which may have a terminal too.
     let is_typed = !context.out.json && is_typed_by_person();
-    if command.is_guarded() && is_typed && !command.is_confirmed() {
-        ask_and_run(command, context).await
-    } else if command.is_guarded() {
-        warn_and_run(command, context).await
-    } else if is_typed && command.verb.shown == Shown::Message && command.asks() {
-        let preview = preview_with_timeout(INFORMATIVE_TIMEOUT, &command, context).await;
-        command.execute(context).await?;
-        if let Ok(preview) = preview {
-            add_to_reply(preview, context);
-        }
-        Ok(())
-    } else {
-        command.execute(context).await
+    let may_ask = is_typed && !command.has_yes();
+    let shows_preview = is_typed && command.verb.shown == Shown::Message && command.risk() == Risk::Ordinary;
+    let mut needs = Needs::SCRIPT;
+    if may_ask {
+        needs.warning = Need::Required;
     }
-}
+    if shows_preview {
+        needs.preview = Need::Optional(PREVIEW_TIMEOUT);
+    }
 
-/// A script that runs in a terminal leads the foreground process group itself, so its commands do not.
-fn is_typed_by_person() -> bool {
-    let leads_foreground =
-        rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group == rustix::process::getpid());
-    leads_foreground && io::stdout().is_terminal()
-}
-
-async fn ask_and_run(command: Command, context: &Context) -> Result<(), Failure> {
-    let (bound, preview) = command.plan(context).await?;
-    if preview.warnings.is_empty() {
-        bound.execute(context).await?;
+    let planned = command.plan(&context.needing(needs)).await?;
+    let preview = planned.preview.clone();
+    let has_warnings = !preview.warnings.is_empty();
+    if may_ask && has_warnings {
+        confirm(&command, &preview, context)?;
+        return planned.apply_and_reply(&context.confirmed()).await;
+    }
+    planned.apply_and_reply(context).await?;
+    if shows_preview || has_warnings {
         add_to_reply(preview, context);
-        return Ok(());
     }
-    // The question goes to stdout, because only that is known to be the terminal.
+    Ok(())
+}
+
+/// Only an interactive shell gives a command a foreground process group of its own within the shell's session.
+fn is_typed_by_person() -> bool {
+    // A script that runs in a terminal leads the foreground process group itself, so its commands do not.
+    let leads_foreground = termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group == process::getpid());
+    if !leads_foreground || !io::stdout().is_terminal() {
+        return false;
+    }
+    // Under `ssh -t` or `docker exec -t`, the terminal was made for this command, which therefore leads the session. Only then is
+    // this call refused; otherwise it changes nothing. The id of the session is no help, because a container may hide it.
+    process::setpgid(None, None).is_ok()
+}
+
+/// Shows the plan, and fails unless the person says yes.
+fn confirm(command: &Command, preview: &Preview, context: &Context) -> Result<(), Failure> {
     let lines = preview.lines(context.cluster_name().as_deref(), "now").join("\n");
-    context.out.bytes(format!("{lines}\n{} [y/N] ", plain(&preview.question)).as_bytes())?;
+    let question = if preview.is_described() { preview.question.clone() } else { format!("Run {}?", command.title()) };
+    // The question goes to stdout, because only that is known to be the terminal.
+    context.out.bytes(format!("{lines}\n{} [y/N] ", plain(&question)).as_bytes())?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     if !matches!(&*answer.trim().to_lowercase(), "y" | "yes") {
         return Err("cancelled: nothing was changed".into());
     }
-    bound.execute(context).await
-}
-
-async fn warn_and_run(command: Command, context: &Context) -> Result<(), Failure> {
-    let preview = preview_with_timeout(GUARDED_TIMEOUT, &command, context).await;
-    let changes = preview.as_ref().map_or(&[][..], |preview| &preview.changes);
-    // The warnings follow the change, so that a failure stays one line.
-    command.execute_with(changes, context).await?;
-    match preview {
-        Ok(preview) if preview.warnings.is_empty() => {}
-        Ok(mut preview) => {
-            for warning in std::mem::take(&mut preview.warnings) {
-                context.out.warn(&warning);
-            }
-            add_to_reply(preview, context);
-        }
-        Err(why) => context.out.warn(&format!("this change had no preview: {}", why.message())),
-    }
     Ok(())
 }
 
-async fn preview_with_timeout(limit: Duration, command: &Command, context: &Context) -> Result<Preview, Failure> {
-    let planned = timeout(limit, command.plan(&context.silent())).await;
-    let (_, preview) = planned.map_err(|_| format!("no answer within {} s", limit.as_secs()))??;
-    Ok(preview)
-}
-
+/// Prints the parts of the preview that the reply has not shown.
 fn add_to_reply(mut preview: Preview, context: &Context) {
-    // A reply in words has listed the changes already.
+    if !preview.is_described() {
+        return;
+    }
+    preview.warnings.clear();
+    preview.hints.clear();
     if !context.out.json {
         preview.changes.clear();
     }

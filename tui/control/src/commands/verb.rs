@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use clap::{Arg, ArgAction, ArgMatches};
-use futures_util::future::LocalBoxFuture;
 
 use super::{
-    cluster::Cluster,
-    context::Context,
-    execute::{Execute, Impact, Outcome, Roles, Runs, Shown},
-    preview::{Bound, BoundPreview, LivePreview, Preview},
+    change::Change,
+    execute::{Execute, Impact, Roles, Runs, Shown},
+    operation::{Chosen, ForRows},
+    value::Value,
 };
 use crate::failure::Failure;
 
@@ -18,6 +17,9 @@ pub(super) const DRY_RUN: &str = "preview_only";
 pub(super) const YES: &str = "yes";
 
 type Parse = fn(&ArgMatches) -> Result<Value, clap::Error>;
+
+/// Builds a value, and the arguments that are shown for it.
+type Build = fn(&Chosen<'_>) -> Result<(Value, Vec<String>), Failure>;
 
 #[derive(Debug)]
 pub struct Verb {
@@ -31,38 +33,13 @@ pub struct Verb {
     alias: Option<&'static str>,
     add_arguments: fn(clap::Command) -> clap::Command,
     pub(super) value: Parse,
-    /// The word `leader` stands for a node in its arguments.
-    pub(super) takes_leader: bool,
+    pub(super) for_rows: Option<Build>,
 }
 
 impl Verb {
     /// Names a command that only reads. The first paragraph of `help` is its summary.
-    ///
-    /// A changing command compiles only together with its preview:
-    ///
-    /// ```
-    /// # use raftdeck_control::commands::{Verb, faults::kill::Kill};
-    /// static KILL: Verb = Verb::live::<Kill>("kill", "Kill a node");
-    /// ```
-    ///
-    /// ```compile_fail,E0080
-    /// # use raftdeck_control::commands::{Verb, faults::kill::Kill};
-    /// static KILL: Verb = Verb::of::<Kill>("kill", "Kill a node");
-    /// ```
     pub const fn of<C: Execute>(name: &'static str, help: &'static str) -> Verb {
-        const { assert!(matches!(C::IMPACT, Impact::ReadOnly), "a changing command needs a preview") };
-        Verb::new::<C>(name, help, |given| Ok(Arc::new(Reading(C::from_arg_matches(given)?))))
-    }
-
-    pub const fn live<C: LivePreview>(name: &'static str, help: &'static str) -> Verb {
-        Verb::new::<C>(name, help, |given| Ok(Arc::new(WithLivePreview(C::from_arg_matches(given)?))))
-    }
-
-    pub const fn bound<C: BoundPreview>(name: &'static str, help: &'static str) -> Verb {
-        Verb::new::<C>(name, help, |given| Ok(Arc::new(WithBoundPreview(C::from_arg_matches(given)?))))
-    }
-
-    const fn new<C: Execute>(name: &'static str, help: &'static str, value: Parse) -> Verb {
+        const { assert!(matches!(C::IMPACT, Impact::ReadOnly), "a changing command implements Change") };
         Verb {
             name,
             roles: C::ROLES,
@@ -72,14 +49,35 @@ impl Verb {
             help,
             alias: None,
             add_arguments: C::augment_args,
-            value,
-            takes_leader: false,
+            value: |given| Ok(Value::Read(Arc::new(C::from_arg_matches(given)?))),
+            for_rows: None,
         }
     }
 
-    /// Lets the word `leader` stand for a node.
-    pub const fn on_nodes(self) -> Verb {
-        Verb { takes_leader: true, ..self }
+    pub const fn change<C: Change>(name: &'static str, help: &'static str) -> Verb {
+        const { assert!(!matches!(C::IMPACT, Impact::ReadOnly), "read-only mode would allow this change") };
+        Verb {
+            name,
+            roles: C::ROLES,
+            impact: C::IMPACT,
+            runs: C::RUNS,
+            shown: C::SHOWN,
+            help,
+            alias: None,
+            add_arguments: C::augment_args,
+            value: |given| Ok(Value::Change(Arc::new(C::from_arg_matches(given)?))),
+            for_rows: None,
+        }
+    }
+
+    /// Names a change that the console also builds for chosen rows.
+    pub const fn on_rows<C: ForRows>(name: &'static str, help: &'static str) -> Verb {
+        let build: Build = |chosen| {
+            let change = C::for_rows(chosen)?;
+            let arguments = change.arguments();
+            Ok((Value::Change(Arc::new(change)), arguments))
+        };
+        Verb { for_rows: Some(build), ..Verb::change::<C>(name, help) }
     }
 
     /// Gives the last word of its name an alternative.
@@ -112,112 +110,4 @@ fn with_change_options(mut parser: clap::Command) -> clap::Command {
         parser = parser.arg(flag(DRY_RUN, "dry-run", "Show what would change, without changing it"));
     }
     parser.arg(flag(YES, "yes", "Do not ask before an omission deletes data, widens rights or lifts a limit"))
-}
-
-/// The typed value of any command.
-pub(super) type Value = Arc<dyn AnyCommand>;
-
-pub(super) trait AnyCommand: Send + Sync {
-    fn command(&self) -> &dyn DynExecute;
-    fn previewer(&self) -> Previewer<'_>;
-}
-
-pub(super) enum Previewer<'a> {
-    None,
-    Live(&'a dyn DynLivePreview),
-    Bound(&'a dyn DynBoundPreview),
-}
-
-struct Reading<C>(C);
-struct WithLivePreview<C>(C);
-struct WithBoundPreview<C>(C);
-
-impl<C: Execute> AnyCommand for Reading<C> {
-    fn command(&self) -> &dyn DynExecute {
-        &self.0
-    }
-
-    fn previewer(&self) -> Previewer<'_> {
-        Previewer::None
-    }
-}
-
-impl<C: LivePreview> AnyCommand for WithLivePreview<C> {
-    fn command(&self) -> &dyn DynExecute {
-        &self.0
-    }
-
-    fn previewer(&self) -> Previewer<'_> {
-        Previewer::Live(&self.0)
-    }
-}
-
-impl<C: BoundPreview> AnyCommand for WithBoundPreview<C> {
-    fn command(&self) -> &dyn DynExecute {
-        &self.0
-    }
-
-    fn previewer(&self) -> Previewer<'_> {
-        Previewer::Bound(&self.0)
-    }
-}
-
-/// This trait and the next two have the methods of a command in the form that a trait object needs.
-pub(super) trait DynExecute {
-    fn subject(&self) -> Option<&str>;
-    fn asks(&self) -> bool;
-    fn only_reads(&self) -> bool;
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure>;
-    fn run<'a>(&'a self, context: &'a Context) -> LocalBoxFuture<'a, Result<Outcome, Failure>>;
-}
-
-pub(super) trait DynLivePreview {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure>;
-}
-
-pub(super) trait DynBoundPreview {
-    fn is_guarded(&self) -> bool;
-    fn bind<'a>(&'a self, context: &'a Context) -> LocalBoxFuture<'a, Result<Bound<Value>, Failure>>;
-}
-
-impl<C: Execute> DynExecute for C {
-    fn subject(&self) -> Option<&str> {
-        Execute::subject(self)
-    }
-
-    fn asks(&self) -> bool {
-        Execute::asks(self)
-    }
-
-    fn only_reads(&self) -> bool {
-        Execute::only_reads(self)
-    }
-
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
-        Execute::check_in_console(self, cluster)
-    }
-
-    fn run<'a>(&'a self, context: &'a Context) -> LocalBoxFuture<'a, Result<Outcome, Failure>> {
-        Box::pin(Execute::run(self, context))
-    }
-}
-
-impl<C: LivePreview> DynLivePreview for C {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        LivePreview::preview(self, cluster)
-    }
-}
-
-impl<C: BoundPreview> DynBoundPreview for C {
-    fn is_guarded(&self) -> bool {
-        BoundPreview::is_guarded(self)
-    }
-
-    fn bind<'a>(&'a self, context: &'a Context) -> LocalBoxFuture<'a, Result<Bound<Value>, Failure>> {
-        Box::pin(async move {
-            let Bound { preview, command } = BoundPreview::bind(self, context).await?;
-            let command = command.map(|command| Arc::new(WithBoundPreview(command)) as Value);
-            Ok(Bound { preview, command })
-        })
-    }
 }

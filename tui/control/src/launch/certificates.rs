@@ -29,6 +29,11 @@ use rcgen::{
 use time::OffsetDateTime;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
+use crate::{
+    read::certificates::{REPLACED, valid_client},
+    text::{ms, now_ms},
+};
+
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub const CA_LASTS: Duration = DAY.saturating_mul(3650);
@@ -59,14 +64,12 @@ pub struct CertificateAuthority {
 }
 
 impl CertificateAuthority {
-    /// Creates a new authority. Those that are trusted already stay so, until [`CertificateAuthority::forget_others`]. The key of the
+    /// Creates a new authority. Those that are trusted already stay so, until [`CertificateAuthority::trust_only`]. The key of the
     /// one before is kept under another name.
     pub fn create(directory: &Path, lasts: Duration) -> Result<CertificateAuthority, String> {
         create_directory(directory)?;
         let (path, key_path) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
-        if key_path.exists() && !path.exists() {
-            return Err(format!("{} exists; put its certificate into {}", key_path.display(), path.display()));
-        }
+        CertificateAuthority::check_creatable(directory)?;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let mut certificate = params("Raftdeck CA", lasts)?;
         certificate.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -80,6 +83,16 @@ impl CertificateAuthority {
         write_private(&key_path, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
         CertificateAuthority::open(directory)
+    }
+
+    /// Fails if the directory has the key of a CA, but not its certificate.
+    pub fn check_creatable(directory: &Path) -> Result<(), String> {
+        let certificate = directory.join(AUTHORITIES);
+        let key = directory.join(AUTHORITY_KEY);
+        if key.exists() && !certificate.exists() {
+            return Err(format!("{} exists; put its certificate into {}", key.display(), certificate.display()));
+        }
+        Ok(())
     }
 
     pub fn open(directory: &Path) -> Result<CertificateAuthority, String> {
@@ -109,8 +122,8 @@ impl CertificateAuthority {
         Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
-    /// Trusts only the authority that signs, or without its key, the first one. Refuses if one of the nodes would be locked out.
-    pub fn forget_others(directory: &Path, nodes: &[NodeEntry]) -> Result<(), String> {
+    /// Returns in PEM the CA that signs, or without its key, the first one. Fails if a node needs another one.
+    pub fn newest(directory: &Path, nodes: &[NodeEntry]) -> Result<String, String> {
         let path = directory.join(AUTHORITIES);
         let kept = match directory.join(AUTHORITY_KEY).exists() {
             true => CertificateAuthority::open(directory)?.own,
@@ -125,7 +138,12 @@ impl CertificateAuthority {
                 return Err(at(&file, &"it is of an old authority; run `raftdeck cert renew` first"));
             }
         }
-        write_public(&path, &kept)
+        Ok(kept)
+    }
+
+    /// Replaces the trusted CAs by the result of [`CertificateAuthority::newest`].
+    pub fn trust_only(directory: &Path, newest: &str) -> Result<(), String> {
+        write_public(&directory.join(AUTHORITIES), newest)
     }
 
     /// Makes the certificate of a node, which also names its hosts. Without further `hosts`, it keeps those of the one before.
@@ -141,7 +159,33 @@ impl CertificateAuthority {
     /// Makes the certificate of a client.
     pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Client { name: name.to_owned(), role } };
-        self.sign(&Files::of_client(&self.directory, name), name, &identity, &[], lasts)
+        let files = Files::of_client(&self.directory, name);
+        self.keep_replaced(&files.certificate, name, role, lasts.min(self.time_left()?))?;
+        self.sign(&files, name, &identity, &[], lasts)
+    }
+
+    /// Copies of a certificate stay valid when its file is replaced. So the directory keeps it, without its key, unless the new
+    /// one has the same owner and role and lasts at least as long.
+    fn keep_replaced(&self, path: &Path, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
+        let Some(old) = valid_client(&self.directory, path).map(|client| client.record) else { return Ok(()) };
+        // A certificate has whole seconds.
+        let new_expires_ms = now_ms() + ms(lasts + Duration::from_secs(1));
+        if old.name == name && old.role == role.as_str() && old.expires_ms <= new_expires_ms {
+            return Ok(());
+        }
+        let replaced = self.directory.join(REPLACED);
+        let copy = replaced.join(format!("client.{}.{}.crt", old.name, old.role));
+        if valid_client(&self.directory, &copy).is_some_and(|kept| kept.record.expires_ms > old.expires_ms) {
+            return Ok(());
+        }
+        create_directory(&replaced)?;
+        write_public(&copy, &fs::read_to_string(path).map_err(|error| at(path, &error))?)
+    }
+
+    /// Fails if the CA has expired, and so can sign nothing.
+    pub fn time_left(&self) -> Result<Duration, String> {
+        let why = "the authority has expired; `raftdeck cert ca --replace` makes a new one";
+        self.expires.duration_since(SystemTime::now()).map_err(|_| at(&self.directory.join(AUTHORITIES), &why))
     }
 
     fn sign(
@@ -162,11 +206,7 @@ impl CertificateAuthority {
         if matches!(identity.owner, Owner::Node(_)) {
             usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let left = self.expires.duration_since(SystemTime::now());
-        let left = left.map_err(|_| {
-            at(&files.authorities, &"the authority has expired; `raftdeck cert ca --replace` makes a new one")
-        })?;
-        let mut certificate = params(name, lasts.min(left))?;
+        let mut certificate = params(name, lasts.min(self.time_left()?))?;
         certificate.subject_alt_names = names;
         certificate.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         certificate.extended_key_usages = usages;
@@ -188,39 +228,85 @@ impl CertificateAuthority {
 /// Makes what a cluster of this machine still needs: an authority, and a certificate for each node and for the commands.
 /// Certificates that are of no use any more, or will soon be, are replaced.
 pub fn complete(directory: &Path, file: &ClusterFile) -> Result<(), String> {
-    if !directory.join(AUTHORITIES).exists() {
-        CertificateAuthority::create(directory, CA_LASTS)?;
-    }
-    let cluster = &file.cluster_id;
-    // The authority for a certificate that is needed; `None` if there is a good one.
-    let ca = |files: &Files, owner: Owner, hosts: BTreeSet<String>| {
-        let wanted = Identity { cluster: cluster.clone(), owner };
-        let has_ca = directory.join(AUTHORITY_KEY).exists();
-        match Certificate::load(files) {
-            // If the authority that made it is elsewhere, it will make the next one, too.
-            Ok(it) if it.identity == wanted && !has_ca => return Ok(None),
-            Ok(it)
-                if it.identity == wanted
-                    && it.expires > SystemTime::now() + RENEWED_BEFORE
-                    && hosts.is_subset(&hosts_in(&files.certificate)) =>
-            {
-                return Ok(None);
-            }
-            Err(why) if !has_ca && files.certificate.exists() => return Err(why),
-            _ => {}
+    Needed::find(directory, file)?.issue(directory, &file.cluster_id)
+}
+
+/// What [`complete`] would make.
+#[derive(Clone, Debug, Default)]
+pub struct Needed {
+    ca: bool,
+    nodes: Vec<NodeEntry>,
+    own_client: bool,
+}
+
+impl Needed {
+    pub fn find(directory: &Path, file: &ClusterFile) -> Result<Needed, String> {
+        if !directory.join(AUTHORITIES).exists() {
+            CertificateAuthority::check_creatable(directory)?;
+            return Ok(Needed { ca: true, nodes: file.nodes.clone(), own_client: true });
         }
-        CertificateAuthority::open(directory).map(Some).map_err(|why| format!("no certificate for {wanted}: {why}"))
-    };
-    for node in &file.nodes {
-        if let Some(ca) = ca(&Files::of_node(directory, &node.name), Owner::Node(node.id), hosts_of_node(node))? {
+        let identity = |owner| Identity { cluster: file.cluster_id.clone(), owner };
+        let mut needed = Needed::default();
+        for node in &file.nodes {
+            let files = Files::of_node(directory, &node.name);
+            if is_needed(directory, &files, &identity(Owner::Node(node.id)), &hosts_of_node(node))? {
+                needed.nodes.push(node.clone());
+            }
+        }
+        let admin = identity(Owner::Client { name: OWN_CLIENT.to_owned(), role: Role::Admin });
+        needed.own_client = is_needed(directory, &Files::of_client(directory, OWN_CLIENT), &admin, &BTreeSet::new())?;
+        Ok(needed)
+    }
+
+    /// Returns the file names of the certificates.
+    pub fn files(&self) -> Vec<String> {
+        let mut files = Vec::new();
+        if self.ca {
+            files.push(AUTHORITIES.to_owned());
+        }
+        files.extend(self.nodes.iter().map(|node| format!("node.{}.crt", node.name)));
+        if self.own_client {
+            files.push(format!("client.{OWN_CLIENT}.crt"));
+        }
+        files
+    }
+
+    pub fn issue(&self, directory: &Path, cluster: &str) -> Result<(), String> {
+        if self.files().is_empty() {
+            return Ok(());
+        }
+        let ca = if self.ca {
+            CertificateAuthority::create(directory, CA_LASTS)?
+        } else {
+            CertificateAuthority::open(directory)?
+        };
+        for node in &self.nodes {
             ca.sign_node(cluster, node, &[], CERTIFICATE_LASTS)?;
         }
+        if self.own_client {
+            ca.sign_client(cluster, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS)?;
+        }
+        Ok(())
     }
-    let owner = Owner::Client { name: OWN_CLIENT.to_owned(), role: Role::Admin };
-    match ca(&Files::of_client(directory, OWN_CLIENT), owner, BTreeSet::new())? {
-        Some(ca) => ca.sign_client(cluster, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS),
-        None => Ok(()),
+}
+
+/// Returns whether a certificate must be issued. Fails if it must, and cannot be.
+fn is_needed(directory: &Path, files: &Files, wanted: &Identity, hosts: &BTreeSet<String>) -> Result<bool, String> {
+    let has_ca = directory.join(AUTHORITY_KEY).exists();
+    match Certificate::load(files) {
+        Ok(found) if found.identity == *wanted => {
+            let lasts = found.expires > SystemTime::now() + RENEWED_BEFORE;
+            // If the CA that made it is elsewhere, that will make the next one, too.
+            if !has_ca || (lasts && hosts.is_subset(&hosts_in(&files.certificate))) {
+                return Ok(false);
+            }
+        }
+        Err(why) if !has_ca && files.certificate.exists() => return Err(why),
+        Ok(_) | Err(_) => {}
     }
+    let ca = CertificateAuthority::open(directory).map_err(|why| format!("no certificate for {wanted}: {why}"))?;
+    ca.time_left()?;
+    Ok(true)
 }
 
 /// The hosts by which a node is reached. A pod of Kubernetes is also reached by the name of its service, and by short forms of both.

@@ -7,8 +7,10 @@ use std::{
 };
 
 use raftdeck_shared::{
-    certificate::{AUTHORITIES, chain_expires, expires, read_certificates},
-    identity::Identity,
+    certificate::{AUTHORITIES, chain_expires, expires, read_authorities, read_certificates},
+    identity::{Identity, Owner},
+    issuer,
+    wire::ClientCertificate,
 };
 use serde::Serialize;
 
@@ -21,9 +23,12 @@ use crate::text::{
 /// A certificate with fewer days left is due for renewal.
 pub const DAYS_MIN: u32 = 30;
 
+/// The subdirectory for client certificates whose files were replaced, while their copies still work.
+pub const REPLACED: &str = "replaced";
+
 const SECONDS_PER_DAY: u64 = 86_400;
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Listed {
     pub file: String,
     owner: String,
@@ -49,9 +54,11 @@ impl Listed {
 
 pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
     let mut all = Vec::new();
-    for path in paths(directory)? {
+    let mut replaced = paths(&directory.join(REPLACED)).unwrap_or_default();
+    replaced.retain(|path| valid_client(directory, path).is_some());
+    for path in paths(directory)?.into_iter().chain(replaced) {
         let is_ca = path.ends_with(AUTHORITIES);
-        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        let file = path.strip_prefix(directory).unwrap_or(&path).to_string_lossy();
         let Ok(chain) = read_certificates(&path) else {
             all.push(Listed {
                 file: file.to_string(),
@@ -75,6 +82,31 @@ pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
         }
     }
     Ok(all)
+}
+
+/// Returns the valid client certificates of a cluster in a directory, including replaced ones. Skips what cannot be read.
+pub fn issued(directory: &Path, cluster_id: &str) -> Vec<ClientCertificate> {
+    let mut all = paths(directory).unwrap_or_default();
+    all.extend(paths(&directory.join(REPLACED)).unwrap_or_default());
+    let clients = all.iter().filter_map(|path| valid_client(directory, path));
+    clients.filter(|client| client.cluster_id == cluster_id).map(|client| client.record).collect()
+}
+
+pub(crate) struct ValidClient {
+    cluster_id: String,
+    pub(crate) record: ClientCertificate,
+}
+
+/// Reads a client certificate, if a CA of the directory makes it valid now.
+pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient> {
+    let chain = read_certificates(path).ok()?;
+    let identity = Identity::of(&chain[0]).ok()?;
+    let Owner::Client { name, role } = identity.owner else { return None };
+    let trusted = read_authorities(&directory.join(AUTHORITIES)).ok()?;
+    let issuer = issuer::find(&identity.cluster, &chain, &trusted)?;
+    let expires_ms = ms(expires(&chain[0]).ok()?.duration_since(UNIX_EPOCH).ok()?);
+    let record = ClientCertificate { name, role: role.to_string(), expires_ms, issuer };
+    Some(ValidClient { cluster_id: identity.cluster, record })
 }
 
 /// The files of certificates in a folder, by name.

@@ -24,8 +24,10 @@ pub fn row(group: &JobGroup, filter: &Query) -> Option<Row> {
         .field("error", &*group.pattern)
         .field("example", &*group.error);
     // Without a pattern, the query would also match the other groups of this handler.
-    let query = (!group.pattern.is_empty()).then_some(query);
-    Some(row.argument("query", query.as_ref()).of(query.map(ObjectId::Jobs)))
+    if group.pattern.is_empty() {
+        return Some(row);
+    }
+    Some(row.leading_to(query.clone()).of(ObjectId::Jobs(query)))
 }
 
 #[cfg(test)]
@@ -37,7 +39,8 @@ mod tests {
         let state = JobState::Discarded.number().into();
         let group = JobGroup { state, handler: "send".into(), pattern: "HTTP 503".into(), ..JobGroup::default() };
         let row = row(&group, &"queue:mail handler:send".parse().unwrap()).unwrap();
-        assert_eq!(row.given("query").unwrap().matches("handler:").count(), 1);
-        assert_eq!(row.given("query").unwrap().parse::<Query>().unwrap().queues(), ["mail"]);
+        let query: Query = r#"queue:mail handler:send state:discarded cause:"HTTP 503""#.parse().unwrap();
+        assert_eq!(row.jobs.as_ref(), Some(&query));
+        assert_eq!(row.objects, [ObjectId::Jobs(query)]);
     }
 }

@@ -1,7 +1,8 @@
 //! Jobs, in a list and with all their details.
 
 use raftdeck_shared::{
-    query::error_line,
+    query::{Query, error_line},
+    states,
     wire::{self, Job},
 };
 use serde_json::json;
@@ -27,6 +28,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         _ => Tone::Plain,
     };
     let ran_ms = job.started_at_ms.map(|started_ms| job.ended_at_ms.unwrap_or(now_ms).saturating_sub(started_ms));
+    let similar = Query::default().in_states(states::from_number(job.state).as_slice()).of_handler(&job.handler);
     Row::new(&job.id)
         .field("id", job.id)
         .toned("state", job_state(job.state), tone)
@@ -40,6 +42,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         .toned("ran", ran_ms.map(Value::Span), tone)
         .field("worker, error", remarks(job))
         .of(ObjectId::Job(job.id))
+        .leading_to(similar)
         .held(job.state() == wire::JobState::Suspended)
         .argument("state", Some(job_state(job.state)))
         .argument("handler", Some(&job.handler))

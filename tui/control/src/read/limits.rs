@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use raftdeck_shared::{
+    client::Client,
     groups::GroupSet,
+    query::Query,
     wire::{LimitsReply, QueueLimits, Rate, Wait},
 };
 use raftdeck_types::ordered::Order as _;
@@ -11,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::reader::{Missing, Partial, Reader};
 use crate::{
+    cluster::CALL_TIMEOUT,
     failure::Failure,
     object::ObjectId,
     text::{
@@ -21,8 +25,9 @@ use crate::{
 };
 
 pub const UNLIMITED: &str = "unlimited";
+pub const PPM_PER_PERCENT: f64 = 10_000.0;
 
-const LIMITS: Table<7> = Table {
+const LIMITS: Table<8> = Table {
     columns: [
         ("QUEUE", "queue"),
         ("RUNNING", "running"),
@@ -31,6 +36,7 @@ const LIMITS: Table<7> = Table {
         ("RATE PER KEY", "rate-per-key"),
         ("WAITING", "waiting"),
         ("MAX WAIT", "max-wait"),
+        ("MAX DISCARDED", "max-discarded"),
     ],
     short: None,
     optional: &[4, 3],
@@ -76,6 +82,16 @@ pub async fn of_queue(reader: &Reader, queue: &str) -> Result<QueueLimits, Failu
     Ok(all.into_iter().find(|limits| limits.queue == queue).unwrap_or_default())
 }
 
+/// Reads the limits of a queue from the leader of each group that has a part of it. The result is never empty.
+pub async fn of_partitions(client: &Client, queue: &str, group_count: usize) -> Result<Vec<QueueLimits>, Failure> {
+    let of_group = |group| async move {
+        let all = client.in_group(group).limits(CALL_TIMEOUT).await?.queues;
+        let own = all.into_iter().find(|limits| limits.queue == queue);
+        Ok::<_, Failure>(own.unwrap_or_else(|| QueueLimits { queue: queue.to_owned(), ..QueueLimits::default() }))
+    };
+    try_join_all(GroupSet::of_queue(queue, group_count).iter().map(of_group)).await
+}
+
 pub fn limits_json(limits: &QueueLimits) -> Value {
     let rate = |rate: Option<Rate>| rate.map(|rate| json!({ "jobs": rate.jobs, "period_ms": rate.period_ms }));
     json!({
@@ -86,6 +102,7 @@ pub fn limits_json(limits: &QueueLimits) -> Value {
         "rate_per_key": rate(limits.rate_per_key),
         "waiting": limits.waiting,
         "max_wait_ms": limits.max_wait_ms,
+        "max_discarded_ppm": limits.max_discarded_ppm,
     })
 }
 
@@ -104,7 +121,11 @@ pub fn limits_row(limits: &QueueLimits) -> Row {
     let max_wait = limits
         .max_wait_ms
         .map(|ms| if ms == 0 { UNLIMITED.to_owned() } else { format_duration(Duration::from_millis(ms)) });
-    row.field("max-wait", max_wait.clone()).argument("max-wait", max_wait)
+    let max_discarded = limits.max_discarded_ppm.map(|ppm| format!("{}%", f64::from(ppm) / PPM_PER_PERCENT));
+    for (name, value) in [("max-wait", max_wait), ("max-discarded", max_discarded)] {
+        row = row.field(name, value.clone()).argument(name, value);
+    }
+    row
 }
 
 pub fn limits(queues: &[QueueLimits], columns: Option<usize>) -> String {
@@ -112,9 +133,9 @@ pub fn limits(queues: &[QueueLimits], columns: Option<usize>) -> String {
 }
 
 /// Returns the limits under the names of their options.
-pub fn limit_values(limits: &QueueLimits) -> Values<6> {
+pub fn limit_values(limits: &QueueLimits) -> Values<7> {
     let row = limits_row(limits);
-    ["running", "running-per-key", "waiting", "rate", "rate-per-key", "max-wait"]
+    ["running", "running-per-key", "waiting", "rate", "rate-per-key", "max-wait", "max-discarded"]
         .map(|name| (name, row.given(name).map(str::to_owned)))
 }
 
@@ -133,6 +154,7 @@ pub fn wait_row(wait: &Wait) -> Row {
         jobs => format!("jobs {}", Vec::from_iter(jobs.iter().map(u64::to_string)).join(", ")),
     };
     Row::new(&format!("{} {}", wait.queue, wait.key))
+        .leading_to(Query::default().in_queues([wait.queue.as_str()]).with_key(&wait.key))
         .name("queue", &wait.queue)
         .field("key", &*wait.key)
         .field("held back", wait.waiting)

@@ -2,6 +2,7 @@
 //!
 //! The console and the command line both call these. A read of several groups or nodes returns what it got, and names the rest.
 
+pub mod access;
 pub mod audit;
 pub mod certificates;
 pub mod entries;

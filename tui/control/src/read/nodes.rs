@@ -59,7 +59,7 @@ impl<'a> Node<'a> {
             peer: row.member.peer.as_deref(),
             version: row.status.as_ref().map_or("", |status| &status.version),
             status: row.status.as_ref(),
-            is_gone: row.id().and_then(|id| view.has_member(id)) == Some(false),
+            is_gone: view.is_removed(row),
         };
         view.rows.iter().map(node).collect()
     }

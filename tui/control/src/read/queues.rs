@@ -8,6 +8,7 @@ use raftdeck_shared::{
     groups::GroupSet,
     ids::GroupId,
     plain::plain,
+    query::Query,
     wire::{HandlerFigures, NodeStatus, QueueStatus, StatusRequest},
 };
 use serde_json::{Value, json};
@@ -148,7 +149,7 @@ impl Queue {
     }
 
     /// A `pause` or `resume` that has failed may have reached only some groups.
-    fn has_paused_part(&self) -> bool {
+    pub(crate) fn has_paused_part(&self) -> bool {
         self.parts.values().any(|part| part.paused)
     }
 
@@ -180,6 +181,7 @@ impl Queue {
         let groups = self.has_groups.then(|| Vec::from_iter(self.parts.keys().map(GroupId::to_string)).join(","));
         let mut row = Row::new(&self.name)
             .of(ObjectId::Queue(self.name.clone()))
+            .leading_to(Query::default().in_queues([self.name.as_str()]))
             .held(all.paused)
             .name("queue", &self.name)
             .field("group", groups);

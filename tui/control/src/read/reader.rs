@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    cluster::{CALL_TIMEOUT, Target, View, groups::Group, one_node::for_group},
+    cluster::{CALL_TIMEOUT, Health, Target, View, groups::Group, one_node::for_group},
     failure::Failure,
     out::Out,
 };
@@ -77,24 +77,29 @@ pub struct Routes {
 }
 
 impl Routes {
-    /// A cluster with one group has no `groups`, and is read from the node that has applied most.
-    pub fn new(nodes: Vec<Contact>, groups: &[Group], most_applied: Option<NodeId>) -> Routes {
+    pub fn new(nodes: Vec<Contact>, health: &Health, most_applied: Option<NodeId>) -> Routes {
+        // Without another group whose rows could be shown meanwhile, a read waits for the election.
+        if !health.has_several_groups() || most_applied.is_none() {
+            return Routes { nodes, servers: vec![most_applied], leaderless: Vec::new() };
+        }
+        let groups = health.groups();
         let answers = |id: &NodeId| nodes.iter().any(|node| node.id == Some(*id) && node.answers);
         let server =
             |group: &Group| group.leader.iter().chain(group.replicas.difference(&group.missing)).copied().find(answers);
-        let servers = if groups.is_empty() { vec![most_applied] } else { groups.iter().map(server).collect() };
+        let servers = groups.iter().map(server).collect();
         let leaderless = groups.iter().filter(|group| group.leader.is_none()).map(|group| group.id).collect();
         Routes { nodes, servers, leaderless }
     }
 
     pub fn of(view: &View) -> Routes {
-        let nodes = view.rows.iter().map(|row| Contact {
+        // No read is incomplete for lack of a node that has left.
+        let nodes = view.rows.iter().filter(|row| row.status.is_some() || !view.is_removed(row)).map(|row| Contact {
             id: row.id().map(NodeId),
             name: row.name(),
             api: row.member.api.clone(),
             answers: row.status.is_some(),
         });
-        Routes::new(nodes.collect(), &view.groups(), view.most_applied().map(|status| NodeId(status.node)))
+        Routes::new(nodes.collect(), &view.health(), view.most_applied().map(|status| NodeId(status.node)))
     }
 
     pub fn group_count(&self) -> usize {

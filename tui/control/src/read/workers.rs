@@ -1,6 +1,10 @@
 //! The workers that have registered.
 
-use raftdeck_shared::wire::{Label, Worker, WorkersReply};
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{
+    query::Query,
+    wire::{Label, Worker, WorkersReply},
+};
 use serde_json::{Value, json};
 
 use super::reader::{Partial, Reader};
@@ -60,6 +64,7 @@ pub fn worker_row(worker: &Worker, now_ms: u64) -> Row {
         .field("labels", Vec::from_iter(worker.labels.iter().map(label)).join(" "))
         .field("handlers", worker.handlers.join(" "))
         .argument("handler", Some(worker.handlers.join(" ")))
+        .leading_to(Query::default().in_states(&[JobState::Running]).held_by(&worker.name))
         .held(worker.quiet)
         .of(ObjectId::Worker(worker.name.clone()))
 }

@@ -10,7 +10,7 @@ use std::{
 
 use raftdeck_scenario::{statement::RequestState, world::Answer};
 use raftdeck_shared::{
-    client::{Channel, Credentials, admin, jobs},
+    client::{Channel, ClusterCredentials, admin, jobs},
     task,
     wire::{
         Ack, AckRequest, ClaimRequest, LeaseRef, MembersRequest, NewJob, OpenSessionRequest, SessionCall,
@@ -53,7 +53,7 @@ pub(super) struct Mark {
 #[derive(Debug)]
 pub(super) struct Clients {
     runtime: Handle,
-    credentials: Credentials,
+    credentials: ClusterCredentials,
     known: Arc<Mutex<Known>>,
     /// The number of requests so far, also of those that were forgotten.
     sent: u64,
@@ -87,7 +87,7 @@ pub(super) fn job(payload: String) -> NewJob {
 type Reply = Result<String, Status>;
 
 impl Clients {
-    pub(super) fn new(runtime: Handle, credentials: Credentials) -> Clients {
+    pub(super) fn new(runtime: Handle, credentials: ClusterCredentials) -> Clients {
         let (running, ended) = mpsc::channel();
         let (known, calls, nodes) = (Arc::default(), BTreeMap::new(), BTreeMap::new());
         let (sent, requests, running) = (0, Vec::new(), Some(running));
@@ -279,12 +279,12 @@ impl Sink for Ending {
 }
 
 /// Asks a leader to make another node the leader.
-pub(super) async fn transfer(credentials: &Credentials, api: &str, node: u64) -> Reply {
+pub(super) async fn transfer(credentials: &ClusterCredentials, api: &str, node: u64) -> Reply {
     let reply = admin(open(credentials, api)?).transfer_leadership(TransferLeadershipRequest { node }).await?;
     Ok(format!("{:?}", reply.into_inner()))
 }
 
-fn open(credentials: &Credentials, api: &str) -> Result<Channel, Status> {
+fn open(credentials: &ClusterCredentials, api: &str) -> Result<Channel, Status> {
     credentials.channel(api).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 

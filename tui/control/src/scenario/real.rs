@@ -410,9 +410,7 @@ impl World for Real {
 
     fn host(&mut self, node: NodeId) -> Result<RealHost, Stop> {
         let (api, credentials) = (self.api(node)?, &self.target.credentials);
-        let connected = credentials
-            .channel(&api)
-            .and_then(|channel| Ok((channel, raftdeck_shared::client::Keys::new(credentials, [api])?)));
+        let connected = credentials.channel(&api).and_then(|channel| Ok((channel, credentials.keys([api])?)));
         let (channel, keys) = connected.map_err(|error| unexpected(error.to_string()))?;
         Ok(RealHost { runtime: self.runtime.clone(), channel, keys: keys.without_waiting(), started: self.started })
     }
@@ -496,7 +494,12 @@ impl World for Real {
             let state = if leader == wanted_leader { state } else { state.max(groups::State::Moving) };
             (id, GroupRow { leader, replicas, state: state.to_string() })
         };
-        self.view().groups().into_iter().map(row).collect_map()
+        let health = self.view().health();
+        if health.has_several_groups() {
+            health.groups().iter().cloned().map(row).collect_map()
+        } else {
+            GroupRows::new()
+        }
     }
 
     fn answer(&mut self, client: u64) -> Option<Answer> {

@@ -4,6 +4,7 @@ pub mod abbreviation;
 pub mod cells;
 pub mod excerpt;
 pub mod job;
+pub mod nearest;
 pub mod placement;
 pub mod row;
 pub mod table;

@@ -2,7 +2,10 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use raftdeck_shared::plain::{escaped, plain, without_colours};
+use raftdeck_shared::{
+    plain::{escaped, plain, without_colours},
+    query::Query,
+};
 
 use super::{
     cells::{CHARS_MAX, clean, natural},
@@ -18,6 +21,8 @@ pub struct Row {
     pub id: String,
     /// What an action on it changes. A cut link is a fault at each of its ends.
     pub objects: Vec<ObjectId>,
+    /// The jobs that a jump from it shows.
+    pub jobs: Option<Query>,
     /// Its object is paused, suspended, quiet or draining, so an action that toggles this undoes it.
     pub is_held: bool,
     pub fields: Vec<(&'static str, Value, Tone)>,
@@ -33,6 +38,10 @@ impl Row {
     pub fn of(mut self, object: impl Into<Option<ObjectId>>) -> Row {
         self.objects.extend(object.into());
         self
+    }
+
+    pub fn leading_to(self, jobs: Query) -> Row {
+        Row { jobs: Some(jobs), ..self }
     }
 
     pub fn held(self, is_held: bool) -> Row {

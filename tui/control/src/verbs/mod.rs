@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use clap::ArgMatches;
 
 use crate::{
-    commands::{self, Command, Runs, Verb, command::json_option},
+    commands::{self, Command, Runs, Verb, words::json_option},
     failure::usage_line,
 };
 

@@ -1,6 +1,6 @@
 //! The status report for given replies of the nodes: leader, quorum, JSON and tables.
 
-use raftdeck_control::cluster::{Member, view::close_links};
+use raftdeck_control::cluster::{Member, Row, view::close_links};
 use raftdeck_shared::wire::{
     Fault, GroupStatus, Latency, LinkState, Membership, NodeStatus, PeerStatus, QueueStatus, Role,
 };
@@ -81,7 +81,7 @@ fn an_unreachable_leader_is_not_reported() {
 #[test]
 fn nodes_without_a_known_address_are_reported_by_their_peers() {
     let peer = |node: u64, link: LinkState| PeerStatus { node, link: link.into(), ..PeerStatus::default() };
-    let peers = vec![peer(1, LinkState::Up), peer(3, LinkState::Down)];
+    let peers = vec![PeerStatus { heard_ms: Some(20), ..peer(1, LinkState::Up) }, peer(3, LinkState::Down)];
     let follower = NodeStatus { peers, ..status(2, Role::Follower, 4, 1) };
     let member = Member { name: None, id: None, api: "h:2".into(), peer: None };
     let report = super::report(&View { rows: vec![Row { member, status: Some(follower) }], unreached: Vec::new() });
@@ -263,7 +263,7 @@ fn nodes_given_by_address_are_found_by_their_reported_names() {
 #[test]
 fn learners_and_draining_and_dead_nodes_are_named() {
     let node = |id, role| {
-        let groups = vec![GroupStatus { id: 1, voters: vec![1], learners: vec![2, 3], ..GroupStatus::default() }];
+        let groups = vec![GroupStatus { id: 1, voters: vec![1], learners: vec![2, 3], ..GroupStatus::default() }; 2];
         Some(NodeStatus { groups, voters: vec![1], draining: vec![2], dead: vec![3], ..status(id, role, 4, 1) })
     };
     let words = super::report(&view([node(1, Role::Leader), node(2, Role::Follower), None])).text(None);
@@ -296,4 +296,32 @@ fn conflicting_data_in_another_group_is_a_failure() {
         let conflict = conflicting_replica(&with(vec![kind.problem(2, "in group 3")]));
         assert_eq!(conflict.as_deref(), Some("n2: in group 3"));
     }
+}
+
+#[test]
+fn a_removed_node_is_neither_down_nor_missing_from_a_read() {
+    let node = |id, role| {
+        let membership = Some(Membership { voters: vec![1, 2], ..Membership::default() });
+        Some(NodeStatus { membership, voters: vec![1, 2], ..status(id, role, 4, 1) })
+    };
+    let view = view([node(1, Role::Leader), node(2, Role::Follower), None]);
+    let words = super::report(&view).text(None);
+    assert!(!words.contains("down"), "{words}");
+    assert!(words.ends_with("2 of 2 voters\nn3 is in the cluster file, but is not a member"), "{words}");
+    assert!(Routes::of(&view).nodes.iter().all(|node| node.answers));
+}
+
+#[test]
+fn problems_follow_the_queues() {
+    let queues = Vec::from_iter((0..30).map(|number| QueueStatus {
+        name: format!("queue-{number}"),
+        available: 1,
+        ..Default::default()
+    }));
+    let problems = vec![Kind::SlowDisk.problem(1, "disk is slow")];
+    let leader = NodeStatus { queues, problems, ..status(1, Role::Leader, 4, 1) };
+    let view = view([Some(leader), Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))]);
+    let words = Report { problems: view.findings(None), ..super::report(&view) }.text(None);
+    let (_, after_queues) = words.rsplit_once("queue-").unwrap();
+    assert!(after_queues.contains("disk is slow"), "{words}");
 }

@@ -6,9 +6,10 @@ use raftdeck_control::{
     caller::Caller,
     cluster::{
         CALL_TIMEOUT, Target, View,
-        groups::{self, Group, State},
+        groups::{Group, State},
         one_node,
         poll::{self, Seen},
+        reports,
     },
     failure::{Failure, print_to_stderr},
     text::count,
@@ -44,13 +45,16 @@ struct Plan {
     passed_over: Option<(String, GroupStatus)>,
 }
 
-pub(super) async fn run(target: &Target, args: &Recover, out: &Out) -> Result<(), Failure> {
+/// The plan of each group, with what its trial has kept.
+pub(super) struct Tried(Vec<(Plan, RecoverReply)>);
+
+pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Failure> {
     let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
     ids.sort_unstable();
     ids.dedup();
     let view = gather(target).await?;
     let mut plans = ids.iter().map(|id| plan(&view, *id, args, args.node.as_deref())).collect::<Result<Vec<_>, _>>()?;
-    if ids[0] != GroupId::FIRST && !view.groups()[0].state.can_commit() {
+    if ids[0] != GroupId::FIRST && !view.health().first().state.can_commit() {
         return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
     }
     // An announcement cannot be taken back, so all sources are tried first.
@@ -58,20 +62,28 @@ pub(super) async fn run(target: &Target, args: &Recover, out: &Out) -> Result<()
     for plan in &mut plans {
         trials.push(try_out(target, &view, args, plan).await?);
     }
-    for (plan, mut kept) in plans.iter().zip(trials) {
-        if args.accept_data_loss {
+    Ok(Tried(plans.into_iter().zip(trials).collect()))
+}
+
+impl Tried {
+    pub(super) fn report(&self, out: &Out) -> Result<(), Failure> {
+        self.0.iter().try_for_each(|(plan, kept)| report(plan, kept, false, out))
+    }
+
+    pub(super) async fn recover(&self, target: &Target, out: &Out) -> Result<(), Failure> {
+        for (plan, _) in &self.0 {
             let group = plan.request.group;
             let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
-            kept = execute(target, plan).await.map_err(halted)?;
+            let kept = execute(target, plan).await.map_err(halted)?;
+            report(plan, &kept, true, out)?;
         }
-        report(plan, &kept, args.accept_data_loss, out)?;
+        Ok(())
     }
-    if args.accept_data_loss { Ok(()) } else { Err("nothing was changed; to continue, add --accept-data-loss".into()) }
 }
 
 async fn gather(target: &Target) -> Result<View, Failure> {
     let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached();
-    Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?.listing_groups())
+    Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
 }
 
 /// Tries a plan without changing anything. If it fails or would leave out corrupt jobs, a better equal replica takes its place.
@@ -122,12 +134,15 @@ async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Fail
 }
 
 fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
-    let (groups, number) = (view.groups(), id.0);
+    let health = view.health();
+    let groups = health.groups();
+    let number = id.0;
     let group = groups.get(id.position()).ok_or_else(|| format!("--group {number}: expected 1 to {}", groups.len()))?;
     if group.state < State::NoQuorum {
         return Err(format!("group {number} has a quorum, and needs no recovery").into());
     }
-    let replicas = || view.statuses().filter_map(|status| Some((status, status.groups.get(id.position())?)));
+    let reported = Vec::from_iter(view.statuses().filter_map(|status| Some((status, reports::replica(status, id)?))));
+    let replicas = || reported.iter().map(|(status, own)| (*status, &**own));
     let (status, own) = match node {
         Some(name) => {
             let node = view.row(name)?.id();
@@ -210,8 +225,7 @@ async fn until(
     let id = GroupId(plan.request.group);
     poll::until(STEP_TIMEOUT, async || {
         let status = one_node::status(&target.credentials, &plan.api, STATUS_TIMEOUT).await.ok();
-        let own =
-            status.map(|status| status.groups.get(id.position()).cloned().unwrap_or_else(|| groups::only(&status)));
+        let own = status.as_ref().and_then(|status| reports::replica(status, id));
         Ok(match own {
             Some(own) if holds(&own) => Seen::Done(()),
             _ => Seen::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),

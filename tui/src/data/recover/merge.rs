@@ -12,6 +12,16 @@ use serde_json::{Value, json};
 
 use crate::Out;
 
+pub(super) fn check_sources(others: &[PathBuf]) -> Result<(), Failure> {
+    if others.is_empty() {
+        return Err("--merge: expected the data directory of at least one other node".into());
+    }
+    if let Some(path) = others.iter().find(|path| !path.is_dir()) {
+        return Err(format!("{}: expected the data directory of a node", path.display()).into());
+    }
+    Ok(())
+}
+
 pub(super) fn run(
     file: &ClusterFile,
     node: &NodeEntry,
@@ -19,12 +29,6 @@ pub(super) fn run(
     others: &[PathBuf],
     out: &Out,
 ) -> Result<(), Failure> {
-    if others.is_empty() {
-        return Err("--merge: expected the data directory of at least one other node".into());
-    }
-    if let Some(path) = others.iter().find(|path| !path.is_dir()) {
-        return Err(format!("{}: expected the data directory of a node", path.display()).into());
-    }
     let others: Vec<Directory> = others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?;
     let others = Vec::from_iter(others.iter().map(|directory| directory as &dyn Files));
     let temp_dir = tempfile::tempdir()?;

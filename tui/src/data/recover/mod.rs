@@ -18,11 +18,10 @@ use raftdeck_control::{
         Target,
         ready::{self, Answer},
     },
-    commands::{
-        ANYBODY, ActionKind, Bound, BoundPreview, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown,
-    },
+    commands::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     failure::Failure,
     launch::{ClusterDirectory, new_cluster_id},
+    text::count,
 };
 use raftdeck_replica::storage::{
     Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
@@ -68,60 +67,131 @@ pub struct Recover {
     accept_data_loss: bool,
 }
 
-impl Execute for Recover {
+impl Change for Recover {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InShellOnly("it gives up data for good, and is run beside the files of a node");
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(context, self, &context.out).await?;
+    type Facts = Arc<Surveyed>;
+    type Plan = Arc<Surveyed>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        if let Some(to) = &self.to
+            && to.exists()
+        {
+            return Err(format!("{} exists", to.display()).into());
+        }
+        let recovery = find_recovery(context, self).await?;
+        // A refusal comes with the report, because the operator needs that to decide.
+        if let Some(why) = recovery.refusal(self)? {
+            recovery.report(&context.out)?;
+            return Err(why.into());
+        }
+        let report = context.for_preview(async { recovery.report_in_one_line() }).await?.unwrap_or_default();
+        Ok(Arc::new(Surveyed { recovery, report }))
+    }
+
+    fn plan(&self, _: &Cluster, surveyed: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let source = self.node.as_deref().unwrap_or("the newest replica");
+        let after = match (&surveyed.recovery, &self.to) {
+            (Recovery::Merge { .. }, _) => {
+                "each group that lacks its state has one again; logs and votes stay".to_owned()
+            }
+            (Recovery::SetAside { .. }, Some(file)) => {
+                format!("{} is a backup of the files that were set aside", file.display())
+            }
+            (Recovery::SetAside { .. }, None) => "nothing changes".to_owned(),
+            (Recovery::Groups(_), _) if self.empty => "the groups continue without any data".to_owned(),
+            (Recovery::Groups(_) | Recovery::NewCluster(_), _) => format!("only what {source} has is left"),
+        };
+        Ok((Arc::clone(surveyed), Preview::new(format!("Recover from {source}?"), &surveyed.report, after)))
+    }
+
+    async fn apply(&self, surveyed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let out = &context.out;
+        match &surveyed.recovery {
+            Recovery::Groups(groups) => groups.recover(&context.target()?, out).await?,
+            Recovery::SetAside { file, name, directory } => {
+                set_aside::run((file, name), directory, self.to.as_deref(), out)?;
+            }
+            Recovery::Merge { file, node, directory, others } => merge::run(file, node, directory, others, out)?,
+            Recovery::NewCluster(new) => begin(new, out).await?,
+        }
         Ok(Outcome::PRINTED)
     }
 }
 
-impl BoundPreview for Recover {
-    fn is_guarded(&self) -> bool {
-        false
+pub struct Surveyed {
+    recovery: Recovery,
+    /// What is left, if a preview is shown.
+    report: String,
+}
+
+enum Recovery {
+    Groups(group::Tried),
+    SetAside { file: ClusterFile, name: String, directory: Directory },
+    Merge { file: ClusterFile, node: Box<NodeEntry>, directory: Directory, others: Vec<PathBuf> },
+    NewCluster(Box<NewCluster>),
+}
+
+/// The cluster that one surviving node begins.
+struct NewCluster {
+    cluster_id: String,
+    file: ClusterFile,
+    node: NodeEntry,
+    survivor: Survivor,
+    data: PathBuf,
+    directory: Directory,
+    cluster_dir: Option<ClusterDirectory>,
+}
+
+impl Recovery {
+    fn refusal(&self, args: &Recover) -> Result<Option<&'static str>, Failure> {
+        Ok(match self {
+            Recovery::Groups(_) if !args.accept_data_loss => {
+                Some("nothing was changed; to continue, add --accept-data-loss")
+            }
+            Recovery::NewCluster(_) if !args.accept_data_loss => {
+                Some("nothing was changed; to begin the new cluster, add --accept-data-loss")
+            }
+            Recovery::SetAside { file, directory, .. } if args.to.is_some() && !set_aside::exists(file, directory)? => {
+                Some("no backup was written")
+            }
+            _ => None,
+        })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        if let (Some(node), Some(_)) = (&self.node, &self.merge) {
-            let after = "each of these groups has a state again; logs and votes stay".to_owned();
-            let preview =
-                Preview::new(format!("Merge a state for {node}?"), "some groups lack their state".to_owned(), after);
-            return Ok(Bound::as_given(Preview { undo: "none needed".into(), ..preview }));
+    /// Prints what is left, without changing it.
+    fn report(&self, out: &Out) -> Result<(), Failure> {
+        match self {
+            Recovery::Groups(groups) => groups.report(out),
+            Recovery::SetAside { file, name, directory } => set_aside::run((file, name), directory, None, out),
+            Recovery::Merge { others, .. } => {
+                out.note(&format!("the files of {} can be merged", count(others.len() + 1, "node")))
+            }
+            Recovery::NewCluster(new) => report(&new.survivor, &new.file, &new.node, None, out),
         }
-        // Without these two options, the command only reports. It then ends with a refusal that names the first.
-        let trial = Recover { accept_data_loss: false, to: None, ..self.clone() };
-        let report = Arc::new(Buffer::default());
-        let ended = run(context, &trial, &Out::new(Caller::Capturing(report.clone()), false)).await;
-        let now = Vec::from_iter(report.text().lines()).join("; ");
-        if now.is_empty() {
-            ended?;
-        }
-        let source = self.node.as_deref().unwrap_or("the newest replica");
-        let after = match &self.to {
-            Some(file) => format!("{} is a backup of the files that were set aside", file.display()),
-            None if self.empty => "the groups continue without any data".to_owned(),
-            None => format!("only what {source} has is left"),
-        };
-        Ok(Bound::as_given(Preview {
-            undo: "none".into(),
-            ..Preview::new(format!("Recover from {source}?"), now, after)
-        }))
+    }
+
+    fn report_in_one_line(&self) -> Result<String, Failure> {
+        let buffer = Arc::new(Buffer::default());
+        self.report(&Out::new(Caller::Capturing(buffer.clone()), false))?;
+        Ok(Vec::from_iter(buffer.text().lines()).join("; "))
     }
 }
 
-async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure> {
+/// Finds out which recovery the arguments mean, and checks that it is possible.
+async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Failure> {
     let cluster_args = &context.cluster_args;
     let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
-        return group::run(&context.target()?, args, out).await;
+        return Ok(Recovery::Groups(group::try_all(&context.target()?, args).await?));
     };
     // The node may have left the cluster file.
     if let Some(data) = args.data.as_ref().filter(|data| args.set_aside && data.is_dir()) {
         let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
-        return set_aside::run((&file, name), &Directory::open(data)?, args.to.as_deref(), out);
+        return Ok(Recovery::SetAside { file, name: name.clone(), directory: Directory::open(data)? });
     }
     let cluster_dir = match &args.data {
         Some(_) => None,
@@ -139,7 +209,7 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     }
     let directory = Directory::open(&data)?;
     if args.set_aside {
-        return set_aside::run((&file, &node.name), &directory, args.to.as_deref(), out);
+        return Ok(Recovery::SetAside { file, name: node.name, directory });
     }
     if let Some(named) = &args.merge {
         let mut others = named.clone();
@@ -147,7 +217,8 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
             let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
             others.extend(homes.filter(|home| home.is_dir()));
         }
-        return merge::run(&file, &node, &directory, &others, out);
+        merge::check_sources(&others)?;
+        return Ok(Recovery::Merge { file, node: Box::new(node), directory, others });
     }
     if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
         let how = "start the nodes that are left, and name the groups without a quorum with --group";
@@ -158,8 +229,8 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     }
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
-    let (surveyed, why) = (directory.clone(), failed.clone());
-    let survivor = blocking("the log is read", move || survey(&surveyed).map_err(why)).await?;
+    let surveyed = directory.clone();
+    let survivor = blocking("the log is read", move || survey(&surveyed).map_err(failed)).await?;
     if survivor.identity.node != node.id {
         return Err(format!("{}: it belongs to {}, not to {}", data.display(), survivor.identity, node.name).into());
     }
@@ -174,10 +245,14 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
             file.cluster_id.clone()
         }
     };
-    if !args.accept_data_loss {
-        report(&survivor, &file, &node, None, out)?;
-        return Err("nothing was changed; to begin the new cluster, add --accept-data-loss".into());
-    }
+    let new = NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir };
+    Ok(Recovery::NewCluster(Box::new(new)))
+}
+
+async fn begin(new: &NewCluster, out: &Out) -> Result<(), Failure> {
+    let NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir } = new;
+    let name = node.name.clone();
+    let failed = move |error| format!("{name}: {error}");
     let (old, id) = (survivor.clone(), cluster_id.clone());
     let recovered = directory.clone();
     let new_file = file.clone();
@@ -185,11 +260,11 @@ async fn run(context: &Context, args: &Recover, out: &Out) -> Result<(), Failure
     directory.give_to_owner().map_err(|error| format!("{}: {error}", data.display()))?;
     if let Some(cluster_dir) = &cluster_dir {
         cluster_dir.change(|file| {
-            file.cluster_id.clone_from(&cluster_id);
+            file.cluster_id.clone_from(cluster_id);
             file.nodes = vec![NodeEntry { joins: false, ..node.clone() }];
         })?;
     }
-    report(&survivor, &file, &node, Some(&cluster_id), out)
+    report(survivor, file, node, Some(cluster_id), out)
 }
 
 /// Refuses while another node of the folder runs: the old cluster may be alive.

@@ -27,15 +27,22 @@ use crate::{
 /// The node writes this file beside data that comes from release 0.2.0.
 const PER_GROUP_MARKER: &str = "keep-finished-per-group";
 
+/// Whether the node has set aside the files of any group.
+pub(super) fn exists(file: &ClusterFile, directory: &Directory) -> Result<bool, Failure> {
+    for group in GroupId::all(file.groups.count) {
+        if set_aside::has(directory, group)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 pub(super) fn run(
     (file, name): (&ClusterFile, &str),
     directory: &Directory,
     to: Option<&Path>,
     out: &Out,
 ) -> Result<(), Failure> {
-    if let Some(to) = to.filter(|to| to.exists()) {
-        return Err(format!("{} exists", to.display()).into());
-    }
     let mut file = file.clone();
     if directory.size(PER_GROUP_MARKER)?.is_some() {
         file.jobs.keep_finished_per.get_or_insert(RetentionScope::Group);

@@ -18,6 +18,7 @@ use raftdeck_control::{
         placing,
         poll::{self, Seen},
         quorum::Nodes,
+        reports,
     },
     commands::Command,
     failure::Failure,
@@ -75,7 +76,7 @@ impl Operator {
     pub(super) fn new(target: &Target, view: &View, timeout: Duration) -> Operator {
         let founders: Vec<NodeId> = view.rows.iter().filter_map(|row| row.id().map(NodeId)).collect();
         let names = |nodes: &Nodes| nodes.iter().map(|id| view.name_of(id.0)).collect();
-        let first_nodes = view.groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
+        let first_nodes = view.health().groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
         let newest = founders.iter().map(|id| id.0).max().unwrap_or_default();
         Operator { target: target.clone(), timeout, founders, first_nodes, newest }
     }
@@ -214,7 +215,7 @@ pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<View, Fa
     poll::until(timeout, async || {
         let asked = Instant::now();
         let view = look(target).await;
-        let Some(why) = gap(&view.clone().listing_groups(), &mut commits) else { return Ok(Seen::Done(view)) };
+        let Some(why) = gap(&view, &mut commits) else { return Ok(Seen::Done(view)) };
         rest(asked).await;
         Ok(Seen::NotYet(why))
     })
@@ -233,8 +234,7 @@ pub(super) async fn rest(asked: Instant) {
 
 /// Says why a cluster is not whole. `commits` keeps what each group had committed when it was first seen with a leader.
 fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
-    let members: Vec<_> =
-        view.rows.iter().filter(|row| row.id().and_then(|id| view.has_member(id)) != Some(false)).collect();
+    let members: Vec<_> = view.rows.iter().filter(|row| !view.is_removed(row)).collect();
     if let Some(row) = members.iter().find(|row| row.status.is_none()) {
         return Some(format!("{} does not answer", row.name()));
     }
@@ -243,19 +243,21 @@ fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
     if let Some(learner) = learners.find(|learner| learner.promote) {
         return Some(format!("{} has no vote", view.name_of(learner.node)));
     }
-    for group in view.groups() {
+    for group in view.health().groups() {
         let id = group.id.0;
         if group.state != State::Ok || !group.network.voters.outgoing.is_empty() {
             return Some(format!(
                 "group {id} is not whole: {}",
-                raftdeck_control::read::groups::state(&|id| view.name_of(id.0), &group)
+                raftdeck_control::read::groups::state(&|id| view.name_of(id.0), group)
             ));
         }
         let commit = *commits.entry(id).or_insert(group.commit);
         let statuses = members.iter().filter_map(|row| row.status.as_ref());
         let mut replicas = statuses.filter(|status| id == 1 || group.uses(NodeId(status.node)));
         let is_behind = |own: &GroupStatus| own.commit < commit.max(1);
-        if let Some(status) = replicas.find(|status| status.groups.get(group.id.position()).is_none_or(is_behind)) {
+        if let Some(status) =
+            replicas.find(|status| reports::replica(status, group.id).as_deref().is_none_or(is_behind))
+        {
             return Some(format!("{} has not caught up with group {id}", view.name_of(status.node)));
         }
     }

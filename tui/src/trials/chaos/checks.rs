@@ -177,7 +177,7 @@ impl Checks {
                     self.check_fires(number).await?;
                     self.fires.borrow_mut()[number].0.clear();
                     let change = Some(Change::Remove(true));
-                    client.call(ChangeScheduleRequest { name, change, session: None }, CALL_TIMEOUT).await?;
+                    client.call(ChangeScheduleRequest { name, change, ..Default::default() }, CALL_TIMEOUT).await?;
                 } else if !self.fires.borrow()[number].0.is_empty() {
                     self.violated(format!("schedule {name} has fired, and is gone"));
                 }

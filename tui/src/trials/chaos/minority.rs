@@ -83,14 +83,13 @@ pub(super) struct Drawn {
 
 impl Minority {
     /// Draws faults for as many nodes as each group can lose, wherever its replicas are.
-    pub(super) fn draw(&self, seed: u64, view: View) -> Result<Drawn, Failure> {
+    pub(super) fn draw(&self, seed: u64, view: &View) -> Result<Drawn, Failure> {
         if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
             return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
         }
         let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
         let leader = view.leader_id().map(|id| view.name_of(id));
-        let groups = view.listing_groups().groups();
-        let voters = groups.iter().map(|group| group.network.voters.current.len()).min().unwrap_or(0);
+        let voters = view.health().groups().iter().map(|group| group.network.voters.current.len()).min().unwrap_or(0);
         if voters < 3 {
             return Err(format!("--broken-minority: expected at least 3 voters in each group, found {voters}").into());
         }

@@ -18,10 +18,8 @@ use std::{fs, path::PathBuf, time::Duration};
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_control::{
-    cluster::{ClusterArgs, Target, temporary::Temporary},
-    commands::{
-        ActionKind, Bound, BoundPreview, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Runs, Shown, roles,
-    },
+    cluster::{Target, temporary::Temporary},
+    commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses, roles},
     failure::Failure,
     launch::{new_file, ports},
     signals::Signals,
@@ -37,12 +35,11 @@ use self::{
     minority::{Defect, Minority},
     run::Settings,
 };
-use crate::Out;
 
 /// Short leases: jobs of a killed node soon continue elsewhere.
 const LEASE_MS: u64 = 2_000;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Chaos {
     /// How long faults are injected
     #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
@@ -82,60 +79,66 @@ pub struct Chaos {
     report: Option<PathBuf>,
 }
 
-impl Execute for Chaos {
+/// The cluster that gets the faults.
+#[derive(Clone, Copy, Debug)]
+pub enum Subject {
+    Running,
+    Throwaway { nodes: u8, groups: GroupSettings },
+}
+
+impl Change for Chaos {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InChild;
     const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, self, &context.out).await?;
+    type Facts = Option<Cluster>;
+    type Plan = Subject;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        if self.nodes.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(Cluster::gather(&context.named_target()?).await?))
+    }
+
+    fn plan(&self, _: &Cluster, running: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let question = format!("Inject random faults for {}?", format_duration(self.length));
+        if let Some(nodes) = self.nodes {
+            let now = format!("a throwaway cluster of {nodes} is started");
+            let subject = Subject::Throwaway { nodes, groups: self.group_settings(nodes)? };
+            return Ok((subject, Preview::new(question, now, "that cluster is removed")));
+        }
+        let cluster = running.as_ref().expect("without --nodes, the running cluster is read");
+        cluster.nodes.iter().try_for_each(|node| node.check_faults())?;
+        let after = format!("nodes are killed and cut off until it ends, under {} test jobs a second", self.rate);
+        Ok((Subject::Running, Preview { loses_quorum: true, ..Preview::new(question, cluster.quorum(), after) }))
+    }
+
+    async fn apply(&self, subject: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        run(context, self, subject).await?;
         Ok(Outcome::PRINTED)
     }
 }
 
-impl BoundPreview for Chaos {
-    fn is_guarded(&self) -> bool {
-        false
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let question = format!("Inject random faults for {}?", values::format_duration(self.length));
-        if let Some(nodes) = self.nodes {
-            return Ok(Bound::as_given(Preview::new(
-                question,
-                format!("a throwaway cluster of {nodes} is started"),
-                "that cluster is removed",
-            )));
-        }
-        let cluster = Cluster::gather(&context.target()?).await?;
-        Ok(Bound::as_given(Preview {
-            loses_quorum: true,
-            ..Preview::new(
-                question,
-                cluster.describe(&cluster.network),
-                format!("nodes are killed and cut off until it ends, under {} test jobs a second", self.rate),
-            )
-        }))
-    }
-}
-
-async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: &Out) -> Result<(), Failure> {
+async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<(), Failure> {
+    let out = &context.out;
     let mut signals = Signals::listen().context("chaos")?;
     let seed = args.seed.unwrap_or_else(|| now_ms() % 1_000_000);
     let path = args.report.clone().unwrap_or_else(|| format!("raftdeck-chaos-{seed}.html").into());
-    let own = match args.nodes {
-        None => None,
-        Some(nodes) => {
+    let own = match subject {
+        Subject::Running => None,
+        Subject::Throwaway { nodes, groups } => {
             let mut file = new_file(ports::free(usize::from(nodes))?);
             file.enable_faults = true;
             let (factor, timing) = (u64::from(args.slower.unwrap_or(1)), &mut file.timing);
             let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, .. } = timing;
             [tick_ms, heartbeat_ms, election_min_ms, election_max_ms].into_iter().for_each(|ms| *ms *= factor);
             file.executor.lease_ms = factor * LEASE_MS;
-            file.groups = args.group_settings(nodes)?;
+            file.groups = groups;
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
-            let own = Temporary::create("chaos", cluster_args.dir.as_deref(), &file)?;
+            let own = Temporary::create("chaos", context.cluster_args.dir.as_deref(), &file)?;
             // Nodes that are only slow get more time in the run.
             let is_running = || own.directory.file.nodes.iter().all(|node| own.directory.process(node).is_some());
             let start =
@@ -146,7 +149,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Chaos, out: &Out) -> Result<(), 
     };
     let target = match &own {
         Some(own) => Target::of_directory(&own.directory),
-        None => Target::find_named(cluster_args)?,
+        None => context.named_target()?,
     };
     let Chaos { length, rate, leader_within, recover_within, .. } = *args;
     let settings = Settings {

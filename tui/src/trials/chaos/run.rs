@@ -23,7 +23,7 @@ use raftdeck_control::{
         Target, View, one_node,
         poll::{self, Seen},
     },
-    commands::{Cluster, Command},
+    commands::Command,
     failure::Failure,
     load::{Clients, Load, News, Totals},
     signals::Signals,
@@ -149,19 +149,18 @@ pub(super) async fn run(
     let view = if settings.is_throwaway {
         signals.or("chaos", whole(target, settings.recover_within)).await?
     } else {
-        Cluster::gather(target).await?.nodes.iter().try_for_each(|node| node.check_faults())?;
         look(target).await
     };
     let mut record = Record {
         cluster: view.cluster_id().unwrap_or_default(),
         first_nodes: view.rows.len(),
-        groups: target.file.as_ref().map_or(view.groups().len().max(1), |file| file.groups.count),
+        groups: target.file.as_ref().map_or(view.health().groups().len(), |file| file.groups.count),
         version: view.statuses().next().map(|status| status.version.clone()).unwrap_or_default(),
         started_at_ms: now_ms(),
         ..Record::default()
     };
     let Drawn { lasting, afterwards } = match &settings.minority {
-        Some(minority) => minority.draw(settings.seed, view.clone())?,
+        Some(minority) => minority.draw(settings.seed, &view)?,
         None => Drawn::default(),
     };
     let probes = Probes::default();
@@ -266,7 +265,7 @@ async fn watch_leader(
             leaders.push((start.elapsed(), leader));
         }
         rest(asked).await;
-        sleep(if view.groups().is_empty() { LOOK_EACH } else { 4 * LOOK_EACH }).await;
+        sleep(if view.health().has_several_groups() { 4 * LOOK_EACH } else { LOOK_EACH }).await;
     }
 }
 
@@ -507,8 +506,9 @@ impl<'a> Rounds<'a> {
             let mut seen = Seen::Done(());
             for node in &directory.file.nodes {
                 let name = &node.name;
-                let status = one_node::status(&directory.credentials, &node.api.to_string(), STATUS_TIMEOUT).await;
-                if status.is_ok_and(|status| status.cluster_id == directory.file.cluster_id) {
+                let credentials = directory.credentials.clone().for_cluster(&directory.file.cluster_id);
+                let status = one_node::status(&credentials, &node.api.to_string(), STATUS_TIMEOUT).await;
+                if status.is_ok() {
                     continue;
                 }
                 seen = Seen::NotYet(format!("{name} does not answer after its start"));
@@ -536,8 +536,9 @@ impl<'a> Rounds<'a> {
         let (mut unanswered, mut led) = (Duration::ZERO, BTreeMap::new());
         let leader = loop {
             let asked = Instant::now();
-            let view = look(&self.operator.target).await.listing_groups();
-            let groups = view.groups();
+            let view = look(&self.operator.target).await;
+            let health = view.health();
+            let groups = health.groups();
             led.extend(groups.iter().filter_map(|group| Some((group.id, (view.name_of(group.leader?.0), group.term)))));
             let unled = groups.iter().find(|group| !led.contains_key(&group.id));
             match led.get(&GroupId::FIRST).filter(|_| unled.is_none()) {
@@ -570,8 +571,8 @@ impl<'a> Rounds<'a> {
         if let Err(why) = self.operator.await_whole().await {
             self.violated(format!("at the end: {}", why.message()));
         }
-        let groups = look(&self.operator.target).await.groups().len();
-        for group in GroupId::all(groups.max(1)) {
+        let groups = look(&self.operator.target).await.health().groups().len();
+        for group in GroupId::all(groups) {
             let view = look(&Target { group: (groups > 1).then_some(group), ..self.operator.target.clone() }).await;
             for peer in view.statuses().flat_map(|status| &status.peers).filter(|peer| peer.differs_at > 0) {
                 self.violated(format!(

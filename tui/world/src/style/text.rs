@@ -44,6 +44,11 @@ pub fn count(n: u64) -> String {
     }
 }
 
+/// Formats a rate: `0`, `0.4`, `38`, `12k`. One that is not zero is never shown as zero.
+pub fn rate(per_s: f64) -> String {
+    if per_s > 0.0 && per_s < 9.95 { format!("{:.1}", per_s.max(0.1)) } else { count(per_s.round() as u64) }
+}
+
 /// Formats a short duration in at most five cells: `0.4ms`, `12ms`, `1.3s`.
 pub fn span_us(us: u64) -> String {
     match us.div_ceil(100) {

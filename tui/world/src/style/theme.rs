@@ -10,6 +10,7 @@ use std::{borrow::Cow, env};
 
 use raftdeck_control::text::zone::Zone;
 use ratatui::{
+    buffer::Buffer,
     style::{Color, Modifier, Style},
     symbols::border,
     text::Span,
@@ -36,15 +37,31 @@ struct Palette {
     /// Backgrounds that differ for neighbouring terms, each with a foreground that is readable on it. None is yellow or red, which
     /// mean trouble.
     terms: [(u8, u8); 6],
+    /// The background and the text, where those of the terminal cannot be relied on.
+    background: u8,
+    text: u8,
 }
 
-const DARK: Palette = Palette { roles: [8, 6, 2, 3, 1, 5], terms: [(8, 15), (4, 15), (5, 15), (2, 0), (7, 0), (6, 0)] };
+const DARK: Palette = Palette {
+    roles: [8, 6, 2, 3, 1, 5],
+    terms: [(15, 0), (12, 0), (13, 0), (10, 0), (7, 0), (14, 0)],
+    background: 233,
+    text: 252,
+};
 
-const LIGHT: Palette =
-    Palette { roles: [243, 25, 28, 130, 160, 90], terms: [(153, 0), (183, 0), (25, 15), (157, 0), (90, 15), (250, 0)] };
+const LIGHT: Palette = Palette {
+    roles: [243, 25, 28, 130, 160, 90],
+    terms: [(153, 0), (183, 0), (25, 15), (157, 0), (90, 15), (250, 0)],
+    background: 231,
+    text: 234,
+};
 
-const COLOUR_BLIND: Palette =
-    Palette { roles: [244, 74, 39, 220, 208, 175], terms: [(74, 0), (250, 0), (25, 15), (60, 15), (175, 0), (36, 0)] };
+const COLOUR_BLIND: Palette = Palette {
+    roles: [244, 74, 39, 220, 208, 175],
+    terms: [(74, 0), (250, 0), (25, 15), (60, 15), (175, 0), (36, 0)],
+    background: 233,
+    text: 252,
+};
 
 /// The roles whose colours the config file can change.
 pub const ROLES: [&str; 6] = ["dim", "focus", "good", "warn", "bad", "you"];
@@ -116,6 +133,10 @@ pub struct Glyphs {
     pub border: border::Set<'static>,
     /// The upper corners of a frame directly below another.
     pub joints: [&'static str; 2],
+    /// The ends of a line between two panes that stand side by side.
+    pub dividers: [&'static str; 2],
+    /// A failed attempt in a graph, and a conflicting entry in a bar.
+    pub cross: &'static str,
 }
 
 pub const UNICODE: Glyphs = Glyphs {
@@ -149,8 +170,10 @@ pub const UNICODE: Glyphs = Glyphs {
     paused: "‖",
     rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
     gauge: "━",
-    border: border::PLAIN,
+    border: border::ROUNDED,
     joints: ["├", "┤"],
+    dividers: ["┬", "┴"],
+    cross: "×",
 };
 
 pub const ASCII: Glyphs = Glyphs {
@@ -185,6 +208,8 @@ pub const ASCII: Glyphs = Glyphs {
     rises: [".", ".", ":", ":", "|", "|", "#", "#"],
     gauge: "=",
     joints: ["+", "+"],
+    dividers: ["+", "+"],
+    cross: "x",
     border: ASCII_BORDER,
 };
 
@@ -241,6 +266,8 @@ pub struct Skin {
     /// The colours of the config file, in the order of [`ROLES`]. The mono theme does not use them.
     pub own: [Option<Color>; ROLES.len()],
     pub zone: Zone,
+    /// The theme was chosen by a key, so it may not suit the terminal's background, and brings its own.
+    pub has_own_background: bool,
 }
 
 impl Default for Skin {
@@ -251,7 +278,23 @@ impl Default for Skin {
 
 impl Skin {
     pub fn new(theme: Theme, glyphs: Glyphs) -> Skin {
-        Skin { theme, glyphs, own: [None; ROLES.len()], zone: Zone::Utc }
+        Skin { theme, glyphs, own: [None; ROLES.len()], zone: Zone::Utc, has_own_background: false }
+    }
+
+    /// Replaces the terminal's default colours in a finished frame, if the theme brings its own.
+    pub fn paint_background(&self, frame: &mut Buffer) {
+        if !self.has_own_background || self.theme == Theme::Mono {
+            return;
+        }
+        let palette = self.theme.palette();
+        for cell in &mut frame.content {
+            if cell.bg == Color::Reset {
+                cell.bg = Color::Indexed(palette.background);
+            }
+            if cell.fg == Color::Reset {
+                cell.fg = Color::Indexed(palette.text);
+            }
+        }
     }
 
     /// Returns a text that is drawn by its meaning.

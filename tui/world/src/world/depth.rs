@@ -22,15 +22,6 @@ impl Depth {
         }
     }
 
-    /// The number in each of so many seconds up to a time; none before it was known.
-    pub fn until(&self, run_ms: u64, seconds: usize) -> impl Iterator<Item = Option<u64>> + Clone {
-        (0..seconds as u64).rev().map(move |ago| {
-            let second = (run_ms / 1000).checked_sub(ago)?;
-            let (at, maximum, last) = self.0[self.0.partition_point(|(at, ..)| *at <= second).checked_sub(1)?];
-            Some(if at == second { maximum } else { last })
-        })
-    }
-
     /// The greatest number between two times of the run; none before it was known.
     pub(super) fn peak(&self, from_ms: u64, until_ms: u64) -> Option<u64> {
         let first = self.0.partition_point(|(at, ..)| *at < from_ms / 1000);
@@ -55,6 +46,7 @@ mod tests {
         for (run_ms, waiting) in [(1_000, 2), (3_100, 9), (3_900, 4)] {
             depth.add(run_ms, waiting);
         }
-        assert_eq!(Vec::from_iter(depth.until(4_500, 6)), [None, None, Some(2), Some(2), Some(9), Some(4)]);
+        let peaks = [0, 1_000, 2_000, 3_000, 4_000].map(|ms| depth.peak(ms, ms));
+        assert_eq!(peaks, [None, Some(2), Some(2), Some(9), Some(4)]);
     }
 }

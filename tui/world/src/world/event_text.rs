@@ -82,6 +82,34 @@ impl Event {
         }
     }
 
+    /// Whether a person would mention it: an outcome, and not a step of the protocol that led there.
+    pub(super) fn is_notable(&self) -> bool {
+        let Some(observation) = self.observation() else { return true };
+        match &observation.what {
+            Some(What::RoleChanged(changed)) => changed.role() == Role::Leader,
+            // The fault that it causes is an event too.
+            Some(What::Operator(asked)) if matches!(asked.request, Some(Request::InjectFault(_))) => false,
+            // A change of members begins with a learner or a joint configuration. The other entries only confirm the members.
+            Some(What::MembershipChanged(changed)) => {
+                changed.membership.as_ref().is_some_and(|new| !new.outgoing.is_empty() || !new.learners.is_empty())
+            }
+            Some(What::VoteCast(_) | What::PeerConnected(_) | What::PeerDisconnected(_) | What::TransferStarted(_)) => {
+                false
+            }
+            _ => matches!(self.weight, Weight::Headline | Weight::Echo),
+        }
+    }
+
+    /// The same event among the notable ones, where nodes that start together share a line.
+    pub(super) fn in_brief(&self) -> Event {
+        match self.observation() {
+            Some(start) if matches!(start.what, Some(What::NodeStarted(_))) => {
+                Event { weight: Weight::Echo, ..Event::of(start, false) }
+            }
+            _ => self.clone(),
+        }
+    }
+
     /// Whether there may be hundreds of its kind in a second.
     pub fn is_frequent(&self) -> bool {
         let topic = self.observation().and_then(|o| Some(kind(o.what.as_ref()?).1));

@@ -13,7 +13,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use raftdeck_shared::{
     describe::Names,
-    ids::NodeId,
+    ids::{NodeId, Term},
     job_events,
     wire::{EntriesCommitted, Observation, observation::What},
 };
@@ -30,6 +30,12 @@ use crate::style::{
 
 /// Most rare events kept, and most frequent ones.
 pub const KEPT_MAX: usize = 4000;
+
+/// The notable lines are made of this many events at most.
+const NOTABLE_MAX: usize = 400;
+
+/// More nodes with the same event are counted, and not named.
+const NAMES_MAX: usize = 9;
 
 /// The place of an event: hybrid time, order within it, node (0: this console), order in its stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +63,8 @@ pub struct Events {
     clock: Stamp,
     /// The number of events that the console itself has added.
     own: u64,
+    /// The terms whose election the console has described in an event of its own.
+    announced: VecDeque<Term>,
 }
 
 impl Events {
@@ -88,6 +96,7 @@ impl Events {
     pub fn forget_group(&mut self) {
         self.rare.retain(|(_, event)| event.observation().is_none_or(|o| o.group == 0));
         (self.frequent, self.dropped) = Default::default();
+        self.announced.clear();
     }
 
     /// Whether a line has ended before an event: another node leads, or there is a headline between.
@@ -126,11 +135,6 @@ impl Events {
         self.rare.iter().filter_map(|(_, event)| event.observation())
     }
 
-    /// The observations about entries and jobs, newest first.
-    pub fn newest_frequent(&self) -> impl Iterator<Item = &Arc<Observation>> {
-        self.frequent.iter().rev().filter_map(|(_, event)| event.observation())
-    }
-
     /// All observations of nodes, oldest first.
     pub fn observations(&self) -> impl Iterator<Item = &Arc<Observation>> {
         self.all().filter_map(|(_, event)| event.observation())
@@ -167,6 +171,23 @@ impl Events {
             join_repeated(&mut lines);
         }
         lines
+    }
+
+    pub(super) fn announce(&mut self, term: Term) {
+        self.announced.push_back(term);
+        if self.announced.len() > NOTABLE_MAX {
+            self.announced.pop_front();
+        }
+    }
+
+    /// The lines of the newest notable events, oldest first. An election has one line.
+    pub(super) fn notable(&self, names: Names<'_>) -> Vec<Line> {
+        let is_announced = |o: &Arc<Observation>| o.new_role().is_some() && self.announced.contains(&Term(o.term));
+        let notable =
+            self.rare.iter().filter(|(_, event)| event.is_notable() && !event.observation().is_some_and(is_announced));
+        let mut newest = Events::default();
+        notable.rev().take(NOTABLE_MAX).for_each(|(stamp, event)| newest.rare.push_front((*stamp, event.in_brief())));
+        newest.lines(false, names)
     }
 
     /// The lines that match a filter, oldest first.
@@ -306,6 +327,7 @@ impl Echo<'_> {
     fn line(self, names: Names<'_>) -> Line {
         let text = match (self.times, &self.nodes[..], &self.peers[..]) {
             (1, [_], [] | [_]) => self.event.text(names),
+            (_, nodes, []) if nodes.len() > NAMES_MAX => fill(self.template, &format!("{} nodes", nodes.len()), ""),
             (_, nodes, peers) => fill(self.template, &nodes.join(" "), &peers.join(" ")),
         };
         Line { times: self.times, ..Line::of(self.stamp, self.event, text) }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_shared::wire;
 
-use super::World;
+use super::{World, throughput::Work};
 use crate::style::text::clean;
 
 pub const MINUTE_MS: u64 = 60_000;
@@ -91,6 +91,30 @@ impl Figures {
             let is_first = minute.replace(at_ms / MINUTE_MS) != Some(at_ms / MINUTE_MS);
             now_ms.abs_diff(*at_ms) <= if is_first { DAY_MS } else { HOUR_MS }
         });
+    }
+
+    /// Estimates the rates at a time. A sample counts no submits and no attempts, so the jobs that became available stand for the
+    /// submitted ones, and the discarded ones for failures.
+    pub(super) fn work_per_s(&self, at_ms: u64) -> Option<Work> {
+        let (last_ms, last) = self.0.range(at_ms..).next().or(self.0.last_key_value())?;
+        let (first_ms, first) = self.0.range(..at_ms.min(*last_ms)).next_back()?;
+        if at_ms.abs_diff(*last_ms) > VALID_MS {
+            return None;
+        }
+        let mut sum = Work::default();
+        for (group, after) in &last.groups {
+            let Some(before) = first.groups.get(group) else { continue };
+            let completed = after.finished.saturating_sub(before.finished) as f64;
+            let failed = after.discarded.saturating_sub(before.discarded) as f64;
+            let backlog_growth = after.available as f64 - before.available as f64;
+            sum.add(Work { submitted: (completed + failed + backlog_growth).max(0.0), completed, failed });
+        }
+        Some(sum.per_second((last_ms - first_ms) as f64 / 1000.0))
+    }
+
+    /// The queues that had waiting jobs in the newest sample.
+    pub(super) fn waiting_queues(&self) -> impl Iterator<Item = &String> {
+        self.0.values().next_back().into_iter().flat_map(|sample| sample.queues.keys())
     }
 
     fn value(&self, metric: Metric<'_>, at_ms: u64, sample: &Sample) -> Option<u64> {

@@ -81,8 +81,10 @@ fn split(word: &str) -> Option<(&str, How, &str)> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     words: Vec<Word>,
+    /// A field and its whole value. Only a jump from another list sets this.
+    exact: Option<(&'static str, String)>,
     pub query: Query,
-    /// As it was typed.
+    /// As it was typed, or as a jump is shown.
     pub text: String,
 }
 
@@ -91,7 +93,7 @@ impl Filter {
     pub fn new(text: &str, fields: &[(&'static str, Takes)]) -> Result<Filter, String> {
         if fields.iter().any(|(_, takes)| *takes == Takes::JobQuery) {
             let query = text.parse().map_err(|error: QueryError| error.to_string())?;
-            return Ok(Filter { words: Vec::new(), query, text: text.to_owned() });
+            return Ok(Filter { query, text: text.to_owned(), ..Filter::default() });
         }
         let mut words = Vec::new();
         for typed in text.split_whitespace() {
@@ -111,7 +113,17 @@ impl Filter {
                 None => words.push(Word { not, field: None, value: word }),
             }
         }
-        Ok(Filter { words, query: Query::default(), text: text.to_owned() })
+        Ok(Filter { words, text: text.to_owned(), ..Filter::default() })
+    }
+
+    /// Returns the filter of a list of jobs.
+    pub fn of_query(query: Query) -> Filter {
+        Filter { text: query.to_string(), query, ..Filter::default() }
+    }
+
+    /// Returns the filter for the rows in which a field has exactly this value.
+    pub fn of_value(field: &'static str, value: &str) -> Filter {
+        Filter { exact: Some((field, value.to_owned())), text: format!("{field}:{value}"), ..Filter::default() }
     }
 
     /// Whether the last word may be the beginning of a field, which is not to be searched in the text.
@@ -122,7 +134,7 @@ impl Filter {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.words.is_empty() && self.query.is_empty()
+        self.words.is_empty() && self.exact.is_none() && self.query.is_empty()
     }
 
     /// The words: each with its field and its value in lower case, if it asks for a part of a text. `None` for a word that excludes
@@ -137,6 +149,11 @@ impl Filter {
     }
 
     pub fn wants(&self, text: &str, field: impl Fn(&str) -> Option<String>) -> bool {
+        if let Some((name, value)) = &self.exact
+            && field(name).as_ref() != Some(value)
+        {
+            return false;
+        }
         let text = text.to_lowercase();
         self.words.iter().all(|word| {
             let holds = match word.field {

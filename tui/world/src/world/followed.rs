@@ -21,6 +21,9 @@ const SUBMITS_MAX: usize = 16;
 /// It is longer than a cut lasts by default.
 const RECENT_MS: u64 = 90_000;
 
+/// A refusal describes the cluster of its moment, so it is shown only for this long.
+const REFUSAL_MS: u64 = 8_000;
+
 /// With more new jobs during a submit, the cluster is too busy to tell them apart.
 const CANDIDATES_MAX: usize = 8;
 
@@ -163,6 +166,10 @@ impl World {
     }
 
     fn client_phrase(&self, submit: &Submit, with_reason: bool) -> Option<Phrase> {
+        let age_ms = self.now.run_ms.saturating_sub(self.followed.last_step_run_ms);
+        if matches!(submit.told, Some(Told::Refused(_))) && age_ms >= REFUSAL_MS {
+            return None;
+        }
         let last = self.name_at(submit.asked.last()?);
         let asked = Vec::from_iter(submit.asked.iter().map(|api| self.name_at(api))).join(" ");
         let tried = if with_reason && submit.asked.len() > 1 { format!(" (tried {asked})") } else { String::new() };

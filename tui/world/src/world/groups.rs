@@ -5,20 +5,14 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
-use raftdeck_control::{
-    cluster::{
-        groups::{self, Group},
-        quorum::is_frozen,
-    },
-    text::span_ms,
-};
+use raftdeck_control::{cluster::groups::Group, text::span_ms};
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::QueueStatus,
 };
 use raftdeck_types::ordered::{Collect as _, Order as _};
 
-use super::{World, node::Node, overview, status::Status};
+use super::{World, node::Node, status::Status};
 use crate::style::theme::Tone;
 
 pub const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
@@ -46,13 +40,13 @@ impl World {
         self.nodes.iter().filter_map(Node::last_status).any(|status| !status.groups.is_empty())
     }
 
-    /// The groups by id. Empty if there is only one, or if no node answers.
-    pub fn groups(&self) -> Vec<Group> {
-        if self.has_groups() { groups::of(self.live_statuses().map(|status| &**status)) } else { Vec::new() }
+    /// The groups that the console lists, by id. It lists none if there is only one, or if no node answers.
+    pub fn listed_groups(&self) -> &[Group] {
+        if self.has_groups() && self.live() > 0 { self.health().groups() } else { &[] }
     }
 
     pub fn worst_groups_first(&self) -> Vec<Group> {
-        let mut groups = self.groups();
+        let mut groups = self.listed_groups().to_vec();
         groups.order_by_key(|group| Reverse(group.state));
         groups
     }
@@ -71,7 +65,7 @@ impl World {
         let count = self.nodes.iter().filter_map(Node::last_status).map(|status| status.groups.len()).max()?;
         let groups = Vec::from_iter(GroupId::all(count).filter_map(|group| self.jobs_of(group)));
         if groups.is_empty() {
-            return overview::most_applied(&self.nodes, overview::leader(&self.nodes)).map(Status::jobs);
+            return self.most_applied().map(Status::jobs);
         }
         let sum = |state| groups.iter().fold(0, |sum: u64, jobs| sum.saturating_add(jobs.count(state)));
         Some(QueueStatus::new(String::new(), false, sum))
@@ -90,20 +84,10 @@ impl World {
         !self.has_groups() || self.is_in(self.group(), node) != Some(false)
     }
 
-    /// The node of the highest term that reports that it leads, by group. Cheaper than `groups`, as it runs for each status.
-    fn reported_leaders(&self) -> BTreeMap<GroupId, NodeId> {
-        let mut leaders = Vec::new();
-        for status in self.live_statuses().filter(|status| !is_frozen(status)) {
-            let led = status.groups.iter().filter(|own| own.leader == status.node && own.in_touch);
-            leaders.extend(led.map(|own| (own.term, GroupId(own.id), status.id())));
-        }
-        leaders.sort_unstable();
-        leaders.into_iter().map(|(_, group, node)| (group, node)).collect_map()
-    }
-
     /// Adds one event for the groups that have just lost the same leader, and one when all groups have a leader again.
     pub(super) fn track_group_leaders(&mut self) {
-        let (before, leaders) = (std::mem::take(&mut self.group_leaders.known), self.reported_leaders());
+        let before = std::mem::take(&mut self.group_leaders.known);
+        let leaders = self.listed_groups().iter().filter_map(|group| Some((group.id, group.leader?))).collect_map();
         let mut lost: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
         for (group, node) in before.iter().filter(|(group, _)| !leaders.contains_key(*group)) {
             lost.entry(*node).or_default().push(*group);
@@ -116,7 +100,7 @@ impl World {
             };
             self.note(Tone::Warn, text);
         }
-        let is_complete = self.live_statuses().all(|status| status.groups.len() <= leaders.len());
+        let is_complete = leaders.len() == self.listed_groups().len();
         if is_complete
             && let Some(slowest) = leaders.keys().find(|group| !before.contains_key(*group))
             && let Some(since) = self.group_leaders.lost_run_ms.take()
@@ -132,7 +116,9 @@ impl World {
     /// Forgets what belongs to the group before.
     pub(super) fn select(&mut self, group: GroupId) {
         self.selected = Some(group);
-        (self.leadership, self.timeline, self.losses) = Default::default();
+        self.health.take();
+        (self.leadership, self.losses) = Default::default();
+        self.timeline.forget_group();
         let broken = std::mem::take(&mut self.checks).broken;
         self.checks.broken = broken;
         self.events.forget_group();

@@ -68,6 +68,7 @@ impl World {
 
     fn list_observation(&mut self, observation: &Arc<Observation>) {
         if observation.group == 0 || observation.group == self.group().0 {
+            self.timeline.observed(observation);
             self.events.insert(Stamp::of(observation), Event::of(observation, false));
         }
     }

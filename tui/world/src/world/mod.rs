@@ -1,7 +1,6 @@
 //! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
 //! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
-mod busiest_queues;
 mod caption;
 pub mod checks;
 pub mod depth;
@@ -25,6 +24,8 @@ pub mod outage;
 pub mod overview;
 pub mod placement;
 mod problems;
+pub mod queues;
+pub mod replication;
 pub mod status;
 pub mod throughput;
 pub mod timeline;
@@ -32,10 +33,13 @@ pub mod trace;
 pub mod traffic;
 pub mod votes;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 pub use raftdeck_control::read::faults as fault;
-use raftdeck_control::text::span_ms;
+use raftdeck_control::{cluster::Health, text::span_ms};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, Index, NodeId, Term},
@@ -59,10 +63,10 @@ use self::{
     lost::{Losses, on_the_way},
     node::{Conn, Node},
     outage::{Cause, Outages},
-    overview::Overview,
+    queues::KnownQueues,
     status::Status,
     throughput::Throughput,
-    timeline::Timeline,
+    timeline::{Mark, Timeline},
     trace::Trace,
     traffic::Traffic,
     votes::Election,
@@ -70,6 +74,9 @@ use self::{
 use crate::style::theme::Tone;
 
 pub const NODES_MAX: usize = 256;
+
+/// Routine statuses of followers are evaluated together at this interval. Each evaluation looks at all links of the cluster.
+const TRACK_EVERY_MS: u64 = 200;
 
 #[derive(Clone, Debug, Default)]
 pub struct World {
@@ -85,6 +92,7 @@ pub struct World {
     pub group_leaders: GroupLeaders,
     pub throughput: Throughput,
     pub depth: Depth,
+    pub known_queues: KnownQueues,
     pub timeline: Timeline,
     pub traffic: Traffic,
     pub entries: Entries,
@@ -99,11 +107,15 @@ pub struct World {
     pub script: String,
     /// Unix time of the current fact. Events of this console get this time.
     pub fact_at_ms: u64,
+    /// When the leaders and the jobs were last tracked.
+    tracked_run_ms: u64,
+    /// Computed on demand, and dropped whenever a node changes.
+    health: OnceLock<Arc<Health>>,
 }
 
 impl World {
-    pub fn simulated() -> World {
-        World { timeline: Timeline::fine(), ..World::default() }
+    pub fn new(cluster_id: String) -> World {
+        World { cluster_id, ..World::default() }
     }
 
     pub fn slots(&self) -> impl Iterator<Item = (Slot, &Node)> {
@@ -135,14 +147,9 @@ impl World {
         self.slots().find(|(_, n)| fits(n)).map(|(slot, _)| slot)
     }
 
-    pub fn overview(&self) -> Overview {
-        Overview::of(&self.nodes, self.worst_groups_first(), self.all_jobs().unwrap_or_default())
-    }
-
     /// The queues as the leader reports them; without a leader, as the node that has applied most.
     pub fn queues(&self) -> &[QueueStatus] {
-        let status = overview::most_applied(&self.nodes, overview::leader(&self.nodes));
-        status.map_or(&[], |status| &status.queues)
+        self.most_applied().map_or(&[], |status| &status.queues)
     }
 
     /// The keys of the node with the highest revision; among equal ones, of the newest leader.
@@ -164,6 +171,11 @@ impl World {
     /// The lines of the events pane that match a filter, oldest first.
     pub fn wanted(&self, every: bool, filter: Option<&Filter>) -> Vec<Line> {
         self.events.wanted(every, filter, &|id| self.name(id))
+    }
+
+    /// The events that a person would mention, oldest first.
+    pub fn notable_events(&self) -> Vec<Line> {
+        self.events.notable(&|id| self.name(id))
     }
 
     pub(super) fn live_statuses(&self) -> impl Iterator<Item = &Status> {
@@ -234,7 +246,7 @@ impl World {
             || self.live_statuses().any(|status| !status.problems.is_empty())
             || self.live() < self.members()
             || self.depth.has_changed(self.now.run_ms)
-            || self.throughput.jobs_per_s(self.now.run_ms) > Some(0)
+            || self.throughput.has_changed(self.now.run_ms)
     }
 
     /// Advances the time. Facts can arrive slightly out of order, but time never runs back.
@@ -256,7 +268,7 @@ impl World {
         if self.by_id(id).is_some_and(Node::live) {
             return Some("unknown reason".into());
         }
-        (!self.overview().up(id)).then(|| format!("{} is down", self.name(id)))
+        (!self.health().is_up(id)).then(|| format!("{} is down", self.name(id)))
     }
 
     pub fn apply(&mut self, at: Time, fact: &Fact) {
@@ -266,6 +278,7 @@ impl World {
             Fact::Member { id, name, api } => {
                 if self.nodes.len() < NODES_MAX {
                     self.nodes.push(Node::new(*id, name.clone(), api.clone()));
+                    self.health.take();
                 }
             }
             Fact::Moved { slot, api } => {
@@ -291,7 +304,7 @@ impl World {
                 if action.is_fault() || *action == ActionKind::Change {
                     self.outages.begin(self.now.unix_ms, text.clone());
                 }
-                self.timeline.acted(self.now.run_ms, *action);
+                self.timeline.acted(self.now.unix_ms, *action);
                 self.note(Tone::You, text.clone());
             }
             Fact::Script { text, action } => self.script(text, *action),
@@ -303,7 +316,7 @@ impl World {
             }
             Fact::Broken(evidence) => {
                 self.checks.found(evidence.clone());
-                self.timeline.mark(self.now.run_ms, '!');
+                self.timeline.mark(self.now.unix_ms, Mark::Broken);
                 self.note(Tone::Bad, format!("BROKEN: {evidence}"));
             }
         }
@@ -317,7 +330,7 @@ impl World {
         if action.is_fault() {
             self.outages.begin(self.now.unix_ms, text.to_owned());
         }
-        self.timeline.acted(self.now.run_ms, action);
+        self.timeline.acted(self.now.unix_ms, action);
         if action == ActionKind::Comment {
             self.note(Tone::Title, text.to_owned());
             return;
@@ -357,6 +370,10 @@ impl World {
             NodeMsg::Silent { .. } | NodeMsg::Heard => {}
             NodeMsg::Snapshot(status) => self.snapshot(slot, status),
             NodeMsg::Status(status) if node.connected() => {
+                let is_routine = node.live_status().is_some_and(|before| {
+                    status.is_routine_after(before)
+                        && node.ahead.iter().all(|(ahead, _)| ahead.is_routine_after(before))
+                });
                 node.conn = Conn::Live;
                 let new = (Arc::clone(status), now);
                 // Only one status waits, as its observations may have been lost. With several groups, most never come.
@@ -367,6 +384,11 @@ impl World {
                     Some(new)
                 };
                 self.accept_status(slot, due);
+                let is_settled = self.leadership.lost.is_none() && self.group_leaders.is_complete();
+                if is_routine && is_settled && now.run_ms.saturating_sub(self.tracked_run_ms) < TRACK_EVERY_MS {
+                    self.health.take();
+                    return;
+                }
             }
             NodeMsg::Status(_) => {}
             NodeMsg::Dropped(count) => {
@@ -378,14 +400,33 @@ impl World {
             }
             NodeMsg::Observed(o) => {
                 self.observed(slot, o);
+                self.health.take();
                 // The frequent observations do not change the leader.
                 if !matches!(o.what, Some(What::RoleChanged(_) | What::TermChanged(_))) {
                     return;
                 }
             }
         }
+        self.health.take();
         self.track_group_leaders();
         self.leadership();
+        self.track_work();
+        self.track_queues();
+        self.tracked_run_ms = now.run_ms;
+    }
+
+    fn track_work(&mut self) {
+        let Some(all) = self.all_jobs() else { return };
+        self.depth.add(self.now.run_ms, all.count(JobState::Available));
+        // Without a leader, the counts may be those of an empty replica, whose catching up is no work.
+        let led = self.health().groups().iter().filter(|group| group.leader.is_some());
+        for group in Vec::from_iter(led.map(|group| group.id)) {
+            match self.jobs_of(group) {
+                Some(jobs) => self.throughput.add_counts(self.now.run_ms, group, &jobs),
+                None if group == self.group() => self.throughput.add_counts(self.now.run_ms, group, &all),
+                None => {}
+            }
+        }
     }
 
     fn disconnected(&mut self, slot: Slot, why: &str) {
@@ -395,7 +436,7 @@ impl World {
             self.note(Tone::Plain, format!("console: {name} has left the cluster"));
             return;
         }
-        self.timeline.mark(self.now.run_ms, '!');
+        self.timeline.mark(self.now.unix_ms, Mark::Down);
         self.note(Tone::Bad, format!("console: lost {name}: {why}"));
     }
 
@@ -465,6 +506,7 @@ impl World {
         if o.new_role() == Some(Role::Leader) {
             self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
         }
+        self.timeline.observed(o);
         self.events.insert(Stamp::of(o), Event::of(o, false));
     }
 
@@ -519,7 +561,7 @@ impl World {
             }
             _ => {}
         }
-        self.timeline.observed(self.now.run_ms, o);
+        self.timeline.observed(o);
         self.events.insert(Stamp::of(o), Event::of(o, by_leader));
         self.changed_by(slot, o);
     }
@@ -560,18 +602,9 @@ impl World {
 
     /// Tracks when the cluster loses its leader and when it has one again.
     fn leadership(&mut self) {
-        let (now, slot) = (self.now, overview::leader(&self.nodes));
-        let jobs = self.all_jobs();
-        if let Some(jobs) = &jobs {
-            self.throughput.add(now.run_ms, jobs.ended());
-            self.depth.add(now.run_ms, jobs.count(JobState::Available));
-        }
-        let ended = jobs.map(|jobs| jobs.ended());
+        let now = self.now;
+        let slot = self.leader();
         let leader = slot.and_then(|slot| self.nodes[slot.0].last_status());
-        self.timeline.advance(now.run_ms, leader.map(|s| Term(s.term)), ended);
-        if let Some(latency) = leader.and_then(|leader| leader.commit_latency) {
-            self.timeline.latency(now.run_ms, latency.p99_us);
-        }
         if leader.is_some()
             && self.group_leaders.is_complete()
             && self.live() >= self.members()
@@ -583,6 +616,7 @@ impl World {
         if let Some(Change { leader, term, without_ms, elected_at_ms }) = self.leadership.update(leader, statuses, now)
         {
             let gap = span_ms(without_ms);
+            self.events.announce(term);
             self.outages.leader_changed(term, without_ms, elected_at_ms);
             let of = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
             self.note(Tone::Good, format!("{of}{} elected in {term} after {gap} without a leader", self.name(leader)));

@@ -34,6 +34,8 @@ pub enum Disconnect {
     NoProcess,
     /// The node runs, and does not accept the credentials, or their absence.
     AccessRefused,
+    /// A node of another cluster has refused the stream.
+    OtherCluster,
 }
 
 #[derive(Clone, Debug, Default)]

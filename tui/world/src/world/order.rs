@@ -9,7 +9,7 @@ use crate::style::text::natural;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum By {
-    /// As in the cluster file. With several groups, the replicas of the selected one come first.
+    /// As in the cluster file. Once a group is selected, its replicas come first.
     #[default]
     Listed,
     Name,
@@ -54,7 +54,7 @@ impl Order {
         let faulty = |node: &Node| node.last_status().is_some_and(|s| !s.faults.is_empty());
         let follows = |slot: Slot| overview.leader != Some(slot);
         match self.by {
-            By::Listed if world.has_groups() => {
+            By::Listed if world.has_groups() && world.selected.is_some() => {
                 let votes = |node: &Node| node.id.is_some_and(|id| overview.network.voters.contains(id));
                 slots.sort_by_cached_key(|(_, n)| (!votes(n), !world.has_replica(n)));
             }

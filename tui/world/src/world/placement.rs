@@ -22,7 +22,8 @@ pub struct Placement {
 impl Placement {
     /// Returns a new text, unless this one is still right.
     pub fn renewed(&self, world: &World) -> Option<Placement> {
-        let groups: BTreeMap<_, _> = world.groups().into_iter().map(|group| (group.id, group.replicas)).collect_map();
+        let groups: BTreeMap<_, _> =
+            world.listed_groups().iter().map(|group| (group.id, group.replicas.clone())).collect_map();
         if groups.is_empty() {
             let text = if world.live() == 0 { "no node answers" } else { ONE_GROUP };
             return Some(Placement { text: text.into(), ..Placement::default() });

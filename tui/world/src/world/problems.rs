@@ -5,7 +5,7 @@ use raftdeck_shared::wire::{Problem, ProblemCause};
 
 use super::{
     World,
-    node::{Conn, Node},
+    node::{Conn, Disconnect, Node},
 };
 
 /// A busy machine may delay a stream for a moment.
@@ -29,6 +29,9 @@ impl World {
         let status = match &node.conn {
             Conn::Silent { .. } if age_ms >= SILENT_MS => Err(unreachable("it sends nothing")),
             Conn::Live | Conn::Silent { .. } => Ok(&**node.last_status()?),
+            Conn::Retrying { why, cause: Some(Disconnect::OtherCluster), .. } => {
+                Err(Kind::Cause(ProblemCause::OtherCluster).problem(0, why.clone()))
+            }
             Conn::Retrying { why, .. } => Err(unreachable(why)),
             Conn::Connecting if node.failed => Err(unreachable("connecting again")),
             Conn::Connecting => return None,

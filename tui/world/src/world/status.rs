@@ -151,6 +151,16 @@ impl Status {
         (self.tail.term_at(Index(self.last)).unwrap_or_default(), Index(self.last))
     }
 
+    /// Whether this is the status of a follower whose leaders, links and faults are as before.
+    pub(super) fn is_routine_after(&self, before: &Status) -> bool {
+        let leadership = |group: &GroupStatus| (group.term, group.leader, group.in_touch);
+        self.role() == Role::Follower
+            && (self.role, self.term, self.leader) == (before.role, before.term, before.leader)
+            && self.faults.len() == before.faults.len()
+            && self.peers.iter().map(|peer| peer.link).eq(before.peers.iter().map(|peer| peer.link))
+            && self.groups.iter().map(leadership).eq(before.groups.iter().map(leadership))
+    }
+
     /// Whether nothing has happened since the status before.
     pub fn has_only_aged(&self, before: &Status) -> bool {
         self.without_ages() == before.without_ages()

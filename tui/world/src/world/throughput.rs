@@ -1,45 +1,112 @@
-//! How many jobs end in a second, measured from what the nodes report.
+//! How many jobs are submitted and completed in a second, and how many attempts fail.
 //!
-//! The number of ended jobs is replicated, so the highest that any node reports is the newest. If no node reports for
-//! `WINDOW_MS`, the throughput is 0.
+//! The nodes report totals, and this keeps their growth in each second. The journals tell of the time before the first report.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-/// The time over which the throughput is measured.
-const WINDOW_MS: u64 = 5_000;
+use raftdeck_shared::{ids::GroupId, wire::QueueStatus};
+use raftdeck_types::JobState;
 
-/// Shortest time that gives a figure.
-const SHORTEST_MS: u64 = 1_000;
+use super::World;
 
-/// Numbers of ended jobs, each with the time when it was first reported. At most one is older than the window.
+/// The seconds that are kept.
+const KEPT_S: u64 = 600;
+
+/// A rate is the mean of at least this many seconds.
+const WINDOW_S: u64 = 5;
+
+/// Numbers of jobs: in total, or per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Work {
+    pub submitted: f64,
+    pub completed: f64,
+    pub failed: f64,
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Throughput {
-    counts: VecDeque<(u64, u64)>,
-    /// When a number was last reported, new or not.
-    last_report_ms: u64,
+    /// The highest totals that each group has reported. A new leader may report lower ones at first.
+    totals: BTreeMap<GroupId, Work>,
+    /// The seconds of the run in which there was work.
+    seconds: VecDeque<(u64, Work)>,
+    first_second: Option<u64>,
 }
 
 impl Throughput {
-    pub fn add(&mut self, run_ms: u64, ended: u64) {
-        self.last_report_ms = run_ms;
-        if self.counts.back().is_none_or(|(_, before)| ended > *before) {
-            self.counts.push_back((run_ms, ended));
+    /// Takes the job counts of a group. Those of finished jobs include the deleted ones.
+    pub(super) fn add_counts(&mut self, run_ms: u64, group: GroupId, jobs: &QueueStatus) {
+        self.first_second.get_or_insert(run_ms / 1000);
+        let submitted = JobState::ALL.into_iter().map(|state| jobs.count(state) as f64).sum();
+        let completed = jobs.count(JobState::Completed) as f64;
+        let totals = self.totals.entry(group).or_insert(Work { submitted, completed, failed: 0.0 });
+        let growth = Work {
+            submitted: (submitted - totals.submitted).max(0.0),
+            completed: (completed - totals.completed).max(0.0),
+            failed: 0.0,
+        };
+        totals.add(growth);
+        self.add(run_ms, growth);
+    }
+
+    pub(super) fn add(&mut self, run_ms: u64, work: Work) {
+        if work == Work::default() {
+            return;
         }
-        let old = run_ms.saturating_sub(WINDOW_MS);
-        while self.counts.get(1).is_some_and(|(at, _)| *at <= old) {
-            self.counts.pop_front();
+        let second = run_ms / 1000;
+        match self.seconds.back_mut() {
+            Some((last, sum)) if *last >= second => sum.add(work),
+            _ => self.seconds.push_back((second, work)),
+        }
+        while self.seconds.front().is_some_and(|(oldest, _)| second.saturating_sub(*oldest) > KEPT_S + WINDOW_S) {
+            self.seconds.pop_front();
         }
     }
 
-    /// Jobs a second, rounded, once two reports are far enough apart.
-    pub fn jobs_per_s(&self, run_ms: u64) -> Option<u64> {
-        let from_ms = run_ms.saturating_sub(WINDOW_MS);
-        let (first_ms, _) = *self.counts.front()?;
-        let (_, now) = *self.counts.back()?;
-        let (_, before) = *self.counts.iter().rev().find(|(at, _)| *at <= from_ms).or(self.counts.front())?;
-        let over_ms = run_ms.saturating_sub(first_ms.max(from_ms));
-        (over_ms >= SHORTEST_MS && self.last_report_ms > first_ms)
-            .then(|| now.saturating_sub(before).saturating_mul(1000).saturating_add(over_ms / 2) / over_ms)
+    /// Whether a graph of it still moves.
+    pub(super) fn has_changed(&self, run_ms: u64) -> bool {
+        self.seconds.back().is_some_and(|(last, _)| last + KEPT_S > run_ms / 1000)
+    }
+
+    /// The mean rates in the seconds before `end`; none if no second of them was measured.
+    fn mean(&self, end: u64, seconds: u64) -> Option<Work> {
+        let start = end.saturating_sub(seconds.max(WINDOW_S)).max(self.first_second?);
+        let first = self.seconds.partition_point(|(second, _)| *second < start);
+        let mut sum = Work::default();
+        for (_, work) in self.seconds.range(first..).take_while(|(second, _)| *second < end) {
+            sum.add(*work);
+        }
+        (start < end).then(|| sum.per_second((end - start) as f64))
+    }
+}
+
+impl Work {
+    pub(super) fn add(&mut self, other: Work) {
+        self.submitted += other.submitted;
+        self.completed += other.completed;
+        self.failed += other.failed;
+    }
+
+    pub(super) fn per_second(self, seconds: f64) -> Work {
+        Work { submitted: self.submitted / seconds, completed: self.completed / seconds, failed: self.failed / seconds }
+    }
+}
+
+impl World {
+    /// The present rates, once they are known.
+    pub fn work_per_s(&self) -> Option<Work> {
+        self.throughput.mean(self.now.run_ms / 1000, WINDOW_S)
+    }
+
+    /// The rates at evenly spaced points of the last `range_s` seconds, oldest first.
+    pub fn work_series(&self, range_s: u64, points: usize) -> Vec<Option<Work>> {
+        let points = points as u64;
+        let rates = |points_ago: u64| {
+            let ago_s = range_s * points_ago / points;
+            let end = (self.now.run_ms / 1000).saturating_sub(ago_s);
+            let measured = self.throughput.mean(end, range_s.div_ceil(points));
+            measured.or_else(|| self.figures.work_per_s(self.now.unix_ms.checked_sub(ago_s * 1000)?))
+        };
+        (0..points).rev().map(rates).collect()
     }
 }
 
@@ -47,29 +114,28 @@ impl Throughput {
 mod tests {
     use super::*;
 
-    #[test]
-    fn throughput_is_measured_over_the_last_seconds() {
-        let mut throughput = Throughput::default();
-        assert_eq!(throughput.jobs_per_s(9_000), None);
-        for at in 0..=100 {
-            throughput.add(at * 100, 9_000 + at * 2);
-        }
-        assert_eq!(throughput.jobs_per_s(10_000), Some(20));
-        assert!(throughput.counts.len() <= 52);
-        throughput.add(10_100, 9_190);
-        assert_eq!(throughput.jobs_per_s(12_500), Some(10), "a lower count is ignored, and time passes");
-        assert_eq!(throughput.jobs_per_s(15_000), Some(0));
-        throughput.add(80_000, 9_250);
-        assert_eq!(throughput.jobs_per_s(80_000), Some(10), "the count is taken as constant while no status arrives");
+    fn jobs(available: u64, completed: u64) -> QueueStatus {
+        QueueStatus { available, completed, ..QueueStatus::default() }
     }
 
     #[test]
-    fn throughput_needs_two_counts_and_some_time() {
+    fn rates_are_the_growth_of_the_totals() {
         let mut throughput = Throughput::default();
-        throughput.add(100, 5);
-        assert_eq!(throughput.jobs_per_s(9_000), None, "one count gives no rate");
-        throughput.add(1_000, 9);
-        assert_eq!(throughput.jobs_per_s(1_000), None);
-        assert_eq!(throughput.jobs_per_s(2_100), Some(2));
+        assert_eq!(throughput.mean(9, WINDOW_S), None);
+        for second in 0..10 {
+            throughput.add_counts(second * 1000, GroupId::FIRST, &jobs(10 * second, 9_000 + 20 * second));
+        }
+        assert_eq!(throughput.mean(10, WINDOW_S), Some(Work { submitted: 30.0, completed: 20.0, failed: 0.0 }));
+        assert_eq!(throughput.mean(15, WINDOW_S), Some(Work::default()));
+    }
+
+    #[test]
+    fn neither_a_late_group_nor_a_lagging_leader_counts_as_work() {
+        let mut throughput = Throughput::default();
+        throughput.add_counts(0, GroupId(1), &jobs(0, 500));
+        throughput.add_counts(1_000, GroupId(2), &jobs(70, 9_000));
+        throughput.add_counts(2_000, GroupId(1), &jobs(0, 400));
+        throughput.add_counts(3_000, GroupId(1), &jobs(0, 500));
+        assert_eq!(throughput.mean(4, WINDOW_S), Some(Work::default()));
     }
 }

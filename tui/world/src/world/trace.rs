@@ -15,7 +15,7 @@ use raftdeck_shared::{
         JobIds, JobsChanged, Observation, Role, RoleChanged, Topic, VoteRefusal, jobs_changed::Event, observation::What,
     },
 };
-use raftdeck_types::ordered::{Collect as _, Order as _};
+use raftdeck_types::ordered::Collect as _;
 
 use super::{
     events::{Events, Stamp},
@@ -133,21 +133,6 @@ impl<'a> Trace<'a> {
             }
         }
         rows
-    }
-
-    /// Why the last entry was committed that a leader committed before a time: its appends, the acknowledgements, the commit.
-    pub fn commit(self, before_ms: u64) -> Option<(u64, Vec<Row<'a>>)> {
-        let newest = || self.events.newest_frequent().skip_while(move |o| o.at_ms >= before_ms);
-        let commit = newest().find(|o| !acks(o).is_empty())?;
-        let entry = index(commit)?;
-        let lately = newest().take_while(|o| o.at_ms.saturating_add(COMMIT_MS) >= commit.at_ms);
-        let is_append = |o: &&Arc<Observation>| {
-            matches!(&o.what, Some(What::Appended(new)) if (new.first..=new.last).contains(&entry))
-                && o.term == commit.term
-        };
-        let mut rows: Vec<Row<'_>> = lately.filter(is_append).map(Row::Heard).chain(with_acks(commit)).collect();
-        rows.order_by_key(|row| row.stamp());
-        Some((entry, rows))
     }
 
     fn leader(self, o: &Observation) -> Option<NodeId> {
@@ -344,9 +329,6 @@ mod tests {
         let elections = crate::world::votes::elections(trace.events.observations().map(|o| &**o));
         let rows = |rows: Vec<Row<'_>>| rows.iter().map(|row| row.stamp().at_ms).collect::<Vec<_>>();
         assert_eq!(rows(trace.trace().election(&elections[0])), [2, 3, 4, 5, 6, 7, 8, 10, 10]);
-        let (entry, last) = trace.trace().commit(u64::MAX).expect("a commit");
-        assert_eq!((entry, rows(last)), (10, vec![11, 12, 12]));
-        assert_eq!(trace.trace().commit(12).map(|(entry, _)| entry), Some(9));
     }
 
     #[test]

@@ -150,6 +150,11 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     machine.apply(machine.applied() + 1, &Command::of(0, Op::Upgrade(LogFormat::NEWEST), None));
     let change = raftdeck_access::Change::Grant(raftdeck_access::Grant::of(raftdeck_access::Role::Worker));
     let grant = Op::Users(Box::new(raftdeck_access::Op { user: "u".into(), change }));
+    let certificate =
+        raftdeck_access::Certificate { kind: raftdeck_access::CertificateKind::Etcd, expires_ms: u64::MAX };
+    let record =
+        raftdeck_access::Op { user: "u".into(), change: raftdeck_access::Change::RecordCertificate(certificate) };
+    machine.apply(machine.applied() + 1, &Command::of(0, Op::Users(Box::new(record)), None));
     for trail in raftdeck_access::audit::Trail::ALL {
         let note = raftdeck_access::audit::Note { trail, request: Vec::new(), records_refusal: true };
         let audited = Call { audit: Some(note.into()), ..Call::of(grant.clone()) };
@@ -159,6 +164,8 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let settings = raftdeck_placement::ConfigChange::Settings("s".into());
     machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Configure(settings), None));
     machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Agree("s".into()), None));
+    let files = PlacementOp::RecordFiles(raftdeck_placement::RecordedFiles::default());
+    machine.apply(machine.applied() + 1, &Command::of(0, files, None));
     for op in operations_of_teams() {
         machine.apply(machine.applied() + 1, &Command::of_call(0, Call::of(op).by("u")));
     }

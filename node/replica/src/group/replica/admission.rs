@@ -1,11 +1,11 @@
 //! The one check that decides whether a request enters the log. Every protocol passes it, and so does a prediction.
 
-use raftdeck_machine::{At, Feature, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_machine::{At, Feature, LogFormat, Operation as _, SESSION_TTL_MS, SessionCall};
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
 use serde::{Deserialize, Serialize};
 
 use super::{Replica, proposals::Proposal, sharing::can_share};
-use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, Reply, Ticket, log_codec};
+use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, Reply, Support, Ticket, log_codec};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Admitted {
@@ -23,6 +23,21 @@ pub enum Prediction {
     Ready,
     /// It is a claim, and would get no job.
     Idle,
+}
+
+/// The format that all nodes must have confirmed before a call of `format` enters the log.
+///
+/// A node that is down may be older, and could then not catch up. Some calls of the formats up to 5 were released without
+/// waiting for such a node, and must go on working while it is down.
+fn format_to_confirm(call: &Call, format: LogFormat) -> Option<LogFormat> {
+    if call.audit.is_some() {
+        return Some(format);
+    }
+    match (&call.op, format.0) {
+        (_, 6..) | (Op::Users(_) | Op::Placement(_) | Op::Record(_), 5) => Some(format),
+        (Op::Jobs(_), 4 | 5) => Some(LogFormat(4)),
+        _ => None,
+    }
 }
 
 impl Replica {
@@ -137,22 +152,21 @@ impl Replica {
     /// Leaves out what an older member cannot read, or refuses the call if it would then do something else.
     fn fit_to_members(&self, call: &mut Call) -> Result<(), Refused> {
         if let Op::Jobs(op) = &mut call.op {
-            op.downgrade(|feature| self.can_write(feature));
+            op.downgrade(|feature| self.support(feature).is_all());
         }
-        if call.user.is_some() && !self.can_write(Feature::Shares) {
+        if call.user.is_some() && !self.support(Feature::Shares).is_all() {
             call.user = None;
         }
         let format = log_codec::format(call);
-        // A node that is down may be older, and could then not catch up. Releases before format 4 did not wait for such a node.
-        let silent = match call.op {
-            _ if format > Feature::Audit.since() || call.audit.is_some() => self.unconfirmed_reader(format),
-            Op::Jobs(_) if format.has(Feature::SteadyTime) => self.awaited_upgrade(),
-            Op::Users(_) | Op::Placement(_) | Op::Record(_) if format.has(Feature::Grants) => {
-                self.unconfirmed_reader(format)
-            }
-            _ => None,
-        };
-        silent.or_else(|| self.older_member(format)).map_or(Ok(()), |node| Err(Refused::OlderRelease(node)))
+        if let Support::Older(node) = self.support_of_format(format) {
+            return Err(Refused::OlderRelease(node));
+        }
+        if let Some(required) = format_to_confirm(call, format)
+            && let Support::Unconfirmed(node) = self.support_of_format(required)
+        {
+            return Err(Refused::OlderRelease(node));
+        }
+        Ok(())
     }
 
     fn check_handlers(&self, op: &Op) -> Result<(), Refused> {
@@ -163,6 +177,13 @@ impl Replica {
             }
             checked => checked,
         }
+    }
+
+    /// What Celery's results may take.
+    #[must_use]
+    pub fn celery_limit(&self) -> raftdeck_keys::CeleryUse {
+        let (memory_bytes, _) = self.memory_limits.smallest(&self.raft);
+        self.guard.celery_quota(memory_bytes).for_results()
     }
 
     fn check_room(&self, call: &Call, proposals: &[Proposal]) -> Result<(), Refused> {

@@ -84,37 +84,11 @@ impl Replica {
         proposals.last_mut().expect("there is one now").add(call, ticket);
     }
 
-    /// A node for which the log must not get entries of format 4 that no operator has asked for. Until the log has one, a node
-    /// that was not heard yet counts as older.
-    #[must_use]
-    pub fn awaited_upgrade(&self) -> Option<NodeId> {
-        if self.raft.origin().is_recorded() || self.machine.format().has(Feature::SteadyTime) {
-            self.older_member(Feature::SteadyTime.since())
-        } else {
-            self.formats.unconfirmed(&self.raft, Feature::SteadyTime.since())
-        }
-    }
-
-    /// A node that may be unable to read an entry of this format. There is none once the log has reached the format.
-    #[must_use]
-    pub fn unconfirmed_reader(&self, format: LogFormat) -> Option<NodeId> {
-        if self.machine.format() >= format { None } else { self.formats.unconfirmed(&self.raft, format) }
-    }
-
     /// Whether operations can carry their entries for the audit log. Only a leader knows that before the log has the format.
     #[must_use]
     pub fn replicates_audit(&self) -> bool {
         self.machine.format().has(Feature::Audit)
-            || (self.raft.role() == RoleKind::Leader && self.unconfirmed_reader(Feature::Audit.since()).is_none())
-    }
-
-    /// Whether all nodes read entries with this feature.
-    pub(crate) fn can_write(&self, feature: Feature) -> bool {
-        if self.machine.format().has(feature) {
-            self.older_member(feature.since()).is_none()
-        } else {
-            self.formats.unconfirmed(&self.raft, feature.since()).is_none()
-        }
+            || (self.raft.role() == RoleKind::Leader && self.support(Feature::Audit).is_all())
     }
 
     pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
@@ -124,7 +98,7 @@ impl Replica {
     /// Records the origin of the log with the first operation of a client, as soon as all members can read that.
     fn add_origin(&self, proposals: &mut [Proposal]) {
         let origin = self.raft.origin();
-        if origin.is_recorded() || self.awaited_upgrade().is_some() {
+        if origin.is_recorded() || !self.support(Feature::Origin).is_all() {
             return;
         }
         let stamp_ms = proposals[0].command.stamp_ms;
@@ -134,19 +108,20 @@ impl Replica {
         );
     }
 
-    /// Lets the next entry record these settings, on which the files have agreed.
-    pub(crate) fn set_agreement(&mut self, settings: Option<String>) {
-        self.agreement = settings.map(|settings| raftdeck_placement::Op::Agree(settings).into());
+    /// Lets the next entry carry these operations, which follow from the cluster files.
+    pub(crate) fn set_agreement(&mut self, ops: Vec<raftdeck_placement::Op>) {
+        self.agreement = ops.into_iter().map(Op::from).collect();
     }
 
     /// Raises the format of the log, as soon as all nodes have said that they read it.
     fn upgrade(&self) -> Option<Op> {
-        let is_due = self.machine.format() < LogFormat::NEWEST && self.unconfirmed_reader(LogFormat::NEWEST).is_none();
+        let is_due = self.machine.format() < LogFormat::NEWEST && self.support_of_format(LogFormat::NEWEST).is_all();
         is_due.then_some(Op::Upgrade(LogFormat::NEWEST))
     }
 
     fn add_format_and_settings(&mut self, proposals: &mut [Proposal]) {
-        let agreement = self.agreement.take_if(|op| proposals.iter().any(|proposal| proposal.command.takes(op)));
+        let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.takes(op));
+        let agreement = Vec::from_iter(self.agreement.extract_if(.., fits));
         for op in self.upgrade().into_iter().chain(agreement) {
             add_unasked(proposals, op);
         }
@@ -155,7 +130,7 @@ impl Replica {
     /// Begins an entry for the new format or settings, if no client brings one. A log that was never used waits for its first client.
     pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         let is_idle = proposals.is_empty() && self.raft.log().last().0 == Index(self.machine.applied());
-        if self.raft.role() != RoleKind::Leader || !is_idle || (self.agreement.is_none() && self.upgrade().is_none()) {
+        if self.raft.role() != RoleKind::Leader || !is_idle || (self.agreement.is_empty() && self.upgrade().is_none()) {
             return;
         }
         let state = self.machine.service();
@@ -175,7 +150,8 @@ impl Replica {
         let (term, election_ms) = (self.raft.term(), self.election_ticks * now_ms / self.ticks.max(1));
         self.outage.leads(term, now_ms, election_ms);
         if let Some(first) = proposals.first()
-            && let Some(ms) = self.outage.end(term, now_ms, election_ms).filter(|_| self.awaited_upgrade().is_none())
+            && let Some(ms) = self.outage.end(term, now_ms, election_ms)
+            && self.support(Feature::SteadyTime).is_all()
             && self.machine.service().keys.lease_count() > 0
         {
             let op = raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node);
@@ -190,7 +166,7 @@ impl Replica {
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
         self.add_origin(&mut proposals);
         self.add_format_and_settings(&mut proposals);
-        if self.awaited_upgrade().is_none() {
+        if self.support(Feature::SteadyTime).is_all() {
             // If the log has no such command yet, this is the first.
             let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
             self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);

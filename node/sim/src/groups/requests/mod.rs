@@ -5,6 +5,7 @@ mod caller;
 mod client;
 mod local_group;
 mod process;
+pub(crate) mod removals;
 mod runtime;
 mod stories;
 mod world;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use raftdeck_placement::RecordedFiles;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{config::ConfigSources, group::Ticket};
 use raftdeck_shared::cluster::{ClusterFile, JobSettings, RetentionScope};
@@ -34,6 +35,7 @@ pub(super) struct World {
 struct Basis {
     starts: Vec<u64>,
     agreed_version: Option<u64>,
+    recorded_files: Option<RecordedFiles>,
     is_reachable: bool,
 }
 
@@ -138,6 +140,7 @@ impl World {
         let basis = Vec::from_iter(self.files.keys().map(|&node| Basis {
             starts: self.nodes.groups.iter().map(|group| group.starts(node)).collect(),
             agreed_version: placement(node).map(|placement| placement.agreed().version),
+            recorded_files: placement(node).and_then(|placement| placement.recorded_files().cloned()),
             is_reachable: self.is_reachable(node),
         }));
         if basis == self.configured {

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::{join, join_all};
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs, Name};
+use raftdeck_machine::LogFormat;
 use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
@@ -44,6 +45,7 @@ pub(super) struct ReadTree {
 
 impl PeerRequest for ReadTree {
     const KIND: Kind = Kind::Tree;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Vec<Branch>;
 
@@ -60,6 +62,7 @@ pub(super) struct ReadChildren(JobId);
 
 impl PeerRequest for ReadChildren {
     const KIND: Kind = Kind::Children;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Vec<u64>;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join_all;
 use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
+use raftdeck_machine::LogFormat;
 use raftdeck_protocol::{Caller as _, Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_shared::groups::GroupSet;
 use raftdeck_types::ordered::Order as _;
@@ -19,6 +20,7 @@ pub(super) struct ReadDepths(WantedQueues);
 
 impl PeerRequest for ReadDepths {
     const KIND: Kind = Kind::Depths;
+    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Vec<QueueDepth>;
 

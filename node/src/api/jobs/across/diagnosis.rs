@@ -1,12 +1,15 @@
 //! Asks the leader of a group what the diagnosis of this node needs: the problems, so that they outlast that leader, and the workers
 //! that are busy there, so that no other group misses them.
+//!
+//! The request takes the path of forwarded calls, so it also finds a closed api port before a client does.
 
 use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
 use raftdeck_host::clock::wall_ms;
-use raftdeck_protocol::{Kind, LocalGroup as _};
+use raftdeck_machine::LogFormat;
+use raftdeck_protocol::{Kind, LocalGroup as _, is_not_done};
 use raftdeck_shared::wire::{Problem, forward_request::Method};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -17,6 +20,9 @@ use super::{
     forward::{Forwarder, LEADER_MAX},
 };
 use crate::{api::jobs::group::Group, status::problems::has_replica};
+
+/// The log format of the first release that answers [`Kind::Diagnosis`].
+const SINCE: LogFormat = LogFormat(6);
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
@@ -54,8 +60,22 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
             context.problems.leaders().workers.remove(&group.id());
             continue;
         }
-        // Without an answer, also from an older release, what is known stays.
-        let Ok(reply) = ask(&forwarder, &group, Request { wants_workers }).await else { continue };
+        let leader = replica_state.borrow().leader;
+        let reply = match ask(&forwarder, &group, Request { wants_workers }).await {
+            Ok(reply) => reply,
+            // Without an answer, also from an older release, what is known stays.
+            Err(status) => {
+                let now = *replica_state.borrow();
+                let still_follows = follows && now.in_touch && now.leader == leader;
+                if still_follows
+                    && is_not_done(&status)
+                    && let Some(address) = leader.and_then(|node| context.book.find(node))
+                {
+                    context.observer.counts.refusals.forward_failed(address.node, &address.api);
+                }
+                continue;
+            }
+        };
         let mut leaders = context.problems.leaders();
         leaders.workers.insert(group.id(), reply.workers);
         if follows {
@@ -70,5 +90,5 @@ async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<R
         return answer(group, request).await;
     }
     let request = forwarder.request(group.id(), None, Method::Inquiry, &pack(&(Kind::Diagnosis, request)));
-    encoding::reply(forwarder.transmit_packed(Kind::Diagnosis, request, LEADER_MAX).await?)
+    encoding::reply(forwarder.transmit_packed(SINCE, request, LEADER_MAX).await?)
 }

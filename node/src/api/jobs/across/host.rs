@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 use raftdeck_access::audit::Outcome;
 use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{JobId, Name};
-use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
+use raftdeck_machine::LogFormat;
+use raftdeck_protocol::{Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
@@ -80,7 +81,7 @@ impl Host for Forwarder {
         timeout: Duration,
     ) -> Result<R::Reply, PeerError> {
         let request = self.request(group, caller, Method::Inquiry, &pack(&(R::KIND, request)));
-        Ok(encoding::reply(self.transmit_packed(R::KIND, request, timeout).await?)?)
+        Ok(encoding::reply(self.transmit_packed(R::SINCE, request, timeout).await?)?)
     }
 
     async fn claim(
@@ -145,14 +146,14 @@ impl Forwarder {
     /// Each request has its own RPC, because its reply may be large.
     pub(super) fn transmit_packed(
         &self,
-        kind: Kind,
+        since: LogFormat,
         request: wire::ForwardRequest,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         Box::pin(async move {
             let group = GroupId(request.group);
             let reply = self.client_of(group, None, false).forward_alone(&request, timeout, Duration::ZERO).await;
-            reply.map_err(|error| older_peers::classify(self, group, kind, not_done_in(group, error)))
+            reply.map_err(|error| older_peers::classify(self, group, since, not_done_in(group, error)))
         })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use raftdeck_jobs::{JobId, Parcel};
-use raftdeck_machine::{Feature, decode};
+use raftdeck_machine::{Feature, LogFormat, decode};
 use raftdeck_protocol::{Host as _, Kind, PeerError, serve};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
@@ -20,15 +20,17 @@ use super::{
 };
 use crate::{access::Caller, api::call::CHANGE_MAX};
 
+/// The format of the first release with peer requests. Earlier ones lack the whole RPC.
+const PEER_REQUESTS_SINCE: LogFormat = LogFormat(4);
+
 /// All nodes are members of group 1, so its log has a format only once all of them have said that they read it.
-fn is_known_to_all(forwarder: &Forwarder, feature: Feature) -> bool {
-    forwarder.router.first().handle().replica_state().borrow().format.has(feature)
+fn cluster_format(forwarder: &Forwarder) -> LogFormat {
+    forwarder.router.first().handle().replica_state().borrow().format
 }
 
-/// Releases 0.3.0 and 0.4.0 call a request invalid if they do not know its kind.
-pub(super) fn classify(forwarder: &Forwarder, group: GroupId, kind: Kind, status: Status) -> PeerError {
-    let feature = if kind >= Kind::AwaitedAs { Feature::CancelCauses } else { Feature::BulkSteps };
-    let may_be_unknown = kind >= Kind::Audit && !is_known_to_all(forwarder, feature);
+/// Releases 0.3.0 and 0.4.0 call a request invalid if they do not know its kind. `since` is that of the request.
+pub(super) fn classify(forwarder: &Forwarder, group: GroupId, since: LogFormat, status: Status) -> PeerError {
+    let may_be_unknown = since > cluster_format(forwarder).max(PEER_REQUESTS_SINCE);
     match status.code() {
         Code::InvalidArgument | Code::Unimplemented if may_be_unknown => PeerError::OlderPeer(older_leader(group)),
         _ => status.into(),
@@ -46,7 +48,7 @@ pub(super) fn prediction(
     caller: &Caller,
     call: &wire::Call,
 ) -> wire::ForwardRequest {
-    if is_known_to_all(forwarder, Feature::Predictions) {
+    if cluster_format(forwarder).has(Feature::Predictions) {
         return wire::ForwardRequest { predict: true, ..forwarder.request(group, Some(caller), Method::Call, call) };
     }
     forwarder.request(group, Some(caller), Method::Inquiry, &pack(&(Kind::WrappedPrediction, call.encode_to_vec())))

@@ -2,6 +2,7 @@
 
 use raftdeck_access::audit::{Note, Outcome};
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, Parcel, Relay, Reply, SessionId};
+use raftdeck_machine::LogFormat;
 use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerRequest};
 use raftdeck_replica::group;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ pub(super) struct JoinSession(pub(super) SessionId);
 
 impl PeerRequest for JoinSession {
     const KIND: Kind = Kind::JoinSession;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = bool;
 
@@ -32,6 +34,7 @@ pub(super) struct KeepEvent {
 
 impl PeerRequest for KeepEvent {
     const KIND: Kind = Kind::KeepEvent;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = ();
 
@@ -46,6 +49,7 @@ pub(super) struct Receive(pub(super) Parcel);
 
 impl PeerRequest for Receive {
     const KIND: Kind = Kind::Receive;
+    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = ();
 
@@ -79,6 +83,7 @@ pub(super) struct AddToAudit(pub(super) Note, pub(super) Outcome);
 
 impl PeerRequest for AddToAudit {
     const KIND: Kind = Kind::Audit;
+    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = ();
 

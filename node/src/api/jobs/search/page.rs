@@ -145,13 +145,17 @@ async fn page<Next: Future<Output = Result<Step<Rows>, Status>>>(
     }
 }
 
-#[derive(Clone, Default)]
-struct Counted(Tally);
+#[derive(Clone)]
+struct Counted {
+    tally: Tally,
+    now_ms: u64,
+}
 
 impl Collector for Counted {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
         let error = job.end.error.as_deref().unwrap_or_default();
-        self.0.add_group(wire::JobGroup {
+        self.tally.add_timing(wire::JobTiming::of_job(job.state, job.run_at_ms, job.expires_at_ms(), self.now_ms));
+        self.tally.add_group(wire::JobGroup {
             state: job.state.number().into(),
             handler: job.handler.to_string(),
             error: error_line(error).chars().take(ERROR_CHARS).collect(),
@@ -170,10 +174,10 @@ async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Re
     let mut tally = Tally::default();
     let mut next = Some(before);
     while let Some(before) = next {
-        let step = search.step(before, Counted::default()).await?;
+        let step = search.step(before, Counted { tally: Tally::default(), now_ms: search.now_ms }).await?;
         reply.applied = *as_of.applied.entry(search.group.id()).or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
-        tally.add_summary(step.found.0.into_summary());
+        tally.add_summary(step.found.tally.into_summary());
         next = step.searched.next;
         if Instant::now() >= until {
             break;

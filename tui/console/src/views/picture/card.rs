@@ -44,6 +44,7 @@ pub(super) struct Card<'a> {
 impl Card<'_> {
     pub(super) fn draw(&self, mut canvas: Canvas<'_>) {
         canvas.drawn.hits.push((canvas.area, Hit::Node(self.slot)));
+        canvas.drawn.cards.push((canvas.area, self.slot));
         let skin = &self.model.skin;
         let (role, tone) = node_state::role(self.model, self.overview, self.slot);
         let cells = canvas.width();
@@ -83,7 +84,8 @@ impl Card<'_> {
             }
             _ => skin.glyphs.card,
         };
-        canvas.border(border, if tone == Tone::Plain { Tone::Dim } else { tone });
+        let own_tone = if tone == Tone::Plain { Tone::Dim } else { tone };
+        canvas.border(border, self.side_tone().unwrap_or(own_tone));
         let mut edges = canvas.part(canvas.area.inner(Margin::new(1, 0)));
         let cells = edges.width() - 2;
         let mut title = self.name(edges.width().saturating_sub(BESIDE_NAME));
@@ -92,12 +94,9 @@ impl Card<'_> {
         edges.overlay(1, 1, self.progress(cells));
         let last = edges.height() - 1;
         if let Some(status) = self.node.last_status().filter(|_| last > 2) {
-            edges.text_at(
-                1,
-                2,
-                Tone::Dim,
-                &fit(&format!("log {} commit {}", status.last, status.commit), cells, false),
-            );
+            let both = format!("log {} commit {}", status.last, status.commit);
+            let text = if both.len() <= cells { both } else { format!("commit {}", status.commit) };
+            edges.text_at(1, 2, Tone::Dim, &fit(&text, cells, false));
         }
         let side = node_state::side(self.overview, self.node);
         let room = if side.is_some() { cells - 4 } else { cells };
@@ -109,6 +108,11 @@ impl Card<'_> {
         }
     }
 
+    /// In a partition, all nodes of a side have one colour.
+    fn side_tone(&self) -> Option<Tone> {
+        node_state::side(self.overview, self.node).map(|(_, tone)| tone)
+    }
+
     fn name(&self, cells: usize) -> Line<'static> {
         let (model, skin) = (self.model, &self.model.skin);
         let is_selected = self.slot.0 == model.cursor;
@@ -117,7 +121,11 @@ impl Card<'_> {
             (false, true) => skin.span(Tone::Focus, skin.glyphs.cursor),
             (false, false) => Span::raw(" "),
         };
-        let tone = if is_selected || is_lit(model, self.node) { Tone::Cursor } else { Tone::Title };
+        let tone = if is_selected || is_lit(model, self.node) {
+            Tone::Cursor
+        } else {
+            self.side_tone().unwrap_or(Tone::Title)
+        };
         Line::from(vec![mark, skin.span(tone, model.shown().short_name(&self.node.name, cells.max(2)))])
     }
 

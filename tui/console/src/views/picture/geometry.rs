@@ -9,13 +9,11 @@ const PLACES: [&[(u16, u16)]; 9] = [
     &[(50, 0), (95, 100), (5, 100)],
     &[(10, 0), (90, 0), (90, 100), (10, 100)],
     &[(50, 0), (100, 30), (82, 100), (18, 100), (0, 30)],
-    &[(25, 0), (75, 0), (100, 50), (75, 100), (25, 100), (0, 50)],
+    &[(0, 10), (50, 0), (100, 10), (100, 90), (50, 100), (0, 90)],
     &[(8, 0), (50, 0), (92, 0), (100, 50), (75, 100), (25, 100), (0, 50)],
     &[(8, 0), (50, 0), (92, 0), (100, 50), (92, 100), (50, 100), (8, 100), (0, 50)],
     &[(8, 0), (50, 0), (92, 0), (100, 50), (100, 100), (67, 100), (33, 100), (0, 100), (0, 50)],
 ];
-
-pub(super) const NODES_MAX: usize = PLACES.len();
 
 /// Widths and heights of a card with a name of two letters, the best first.
 const CARDS: [(u16, u16); 8] = [(23, 4), (20, 3), (18, 3), (16, 2), (12, 2), (9, 2), (16, 1), (9, 1)];
@@ -124,7 +122,7 @@ mod tests {
     #[test]
     fn every_link_is_visible_at_the_usual_sizes() {
         for (width, height) in [(76, 7), (76, 11), (62, 8), (116, 17), (130, 30)] {
-            for nodes in 1..=NODES_MAX {
+            for nodes in 1..=PLACES.len() {
                 let geometry = Geometry::new(Rect::new(2, 2, width, height), nodes, 0).unwrap();
                 for (from, to) in (0..nodes).flat_map(|from| (0..from).map(move |to| (from, to))) {
                     assert!(!geometry.path(from, to).is_empty(), "{width}x{height}, {nodes} nodes: {from} to {to}");

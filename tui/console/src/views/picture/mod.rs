@@ -16,7 +16,7 @@ use ratatui::layout::{Margin, Rect};
 
 use self::{
     card::Card,
-    geometry::{Geometry, NODES_MAX, Point},
+    geometry::{Geometry, Point},
     wires::Wires,
 };
 use super::{canvas::Canvas, in_group};
@@ -41,8 +41,8 @@ const CAPTION_CELLS: u16 = 76;
 
 const NAME_CELLS_MAX: usize = 14;
 
-/// More cut links would be a thicket. The marks of the sides tell the same.
-const CUT_LINKS_MAX: usize = 8;
+/// With more nodes, the picture leaves out former members, and the messages that a partition drops.
+const ROOMY_NODES_MAX: usize = 5;
 
 /// A link on which nothing travels has one dot in so many.
 const IDLE_DOT_EVERY: usize = 3;
@@ -84,6 +84,10 @@ impl<'a> Picture<'a> {
         for (&(slot, node), area) in self.nodes.iter().zip(&self.geometry.cards) {
             Card { model, overview, slot, node }.draw(canvas.part(*area));
         }
+        // The overview has its events, and needs no explanation of Raft.
+        if !model.is_stage() {
+            return;
+        }
         let (tone, sentence) = model.shown().caption(overview);
         let mut below = canvas.part(self.caption);
         let lines = if below.height() > 1 {
@@ -99,14 +103,19 @@ impl<'a> Picture<'a> {
         Some(self.geometry.path(place(from)?, place(to)?)).filter(|path| !path.is_empty())
     }
 
+    /// Whether two nodes are on different sides, and nothing passes either way. No link is drawn between them.
+    fn are_partitioned(&self, a: NodeId, b: NodeId) -> bool {
+        let world = self.model.shown();
+        let are_apart = self.overview.sides.iter().any(|side| side.contains(&a) != side.contains(&b));
+        are_apart && world.is_cut(a, b) && world.is_cut(b, a)
+    }
+
     /// Adds the links between leaders and their followers, and those that have a fault.
     fn add_links(&self, wires: &mut Wires<'_>) {
         let world = self.model.shown();
         let glyphs = &self.model.skin.glyphs;
         let live = Vec::from_iter(self.nodes.iter().filter_map(|(_, node)| node.live_status()));
         let pairs = || live.iter().enumerate().flat_map(|(at, a)| live[at + 1..].iter().map(move |b| (*a, *b)));
-        let cut_links = pairs().filter(|(a, b)| world.is_cut(a.id(), b.id()) || world.is_cut(b.id(), a.id())).count();
-        let shows_all_cuts = cut_links <= CUT_LINKS_MAX || self.overview.sides.is_empty();
         for (a, b) in pairs() {
             // If the link is cut one way, that is from `a` to `b`.
             let (a, b) = if world.is_cut(b.id(), a.id()) { (b, a) } else { (a, b) };
@@ -114,7 +123,7 @@ impl<'a> Picture<'a> {
             let is_cut = world.is_cut(a.id(), b.id());
             let has_fault = ends.iter().any(|(at, to)| at.faults.iter().any(|own| fault::peer(own) == Some(to.id())));
             let is_used = ends.iter().any(|(at, to)| at.role() == Role::Leader && (is_cut || to.leader == at.node));
-            if !(is_used || (has_fault && shows_all_cuts)) {
+            if !(is_used || has_fault) || self.are_partitioned(a.id(), b.id()) {
                 continue;
             }
             let Some(path) = self.path(a.id(), b.id()) else { continue };
@@ -139,6 +148,9 @@ impl<'a> Picture<'a> {
         for flight in model.flights() {
             let Flight { message, progress, is_lost } = flight;
             let (from, to) = (NodeId(message.from), NodeId(message.to));
+            if self.nodes.len() > ROOMY_NODES_MAX && self.are_partitioned(from, to) {
+                continue;
+            }
             let is_for_nobody = model.shown().by_id(to).is_some_and(|node| model.shown().is_down(self.overview, node));
             let Some(path) = self.path(from, to).filter(|_| !is_for_nobody) else { continue };
             let mut travelled = &path[..=((path.len() - 1) as f32 * progress) as usize];
@@ -179,7 +191,7 @@ fn until_cut(path: &[Point], is_forward: bool) -> (&[Point], Point) {
 /// The nodes with a replica. One that has left keeps its place for as long as there is room.
 fn nodes(world: &World) -> Vec<(Slot, &Node)> {
     let mut nodes = Vec::from_iter(world.slots().filter(|(_, node)| world.has_replica(node)));
-    if nodes.len() > NODES_MAX {
+    if nodes.len() > ROOMY_NODES_MAX {
         nodes.retain(|(_, node)| !world.gone(node));
     }
     nodes

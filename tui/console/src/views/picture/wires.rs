@@ -10,13 +10,11 @@ use crate::{
         text::width,
         theme::{Glyphs, Tone},
     },
-    views::canvas::Canvas,
+    views::{
+        braille::{self, DOTS},
+        canvas::Canvas,
+    },
 };
-
-const BRAILLE: u32 = 0x2800;
-
-/// The bit of each dot of a Braille character, by column and row.
-const DOTS: [[u8; 4]; 2] = [[0x01, 0x02, 0x04, 0x40], [0x08, 0x10, 0x20, 0x80]];
 
 /// Lines of dots, with texts on top that cover neither a card nor each other.
 pub(super) struct Wires<'a> {
@@ -79,8 +77,7 @@ impl<'a> Wires<'a> {
 
     pub(super) fn draw(self, canvas: &mut Canvas<'_>) {
         for (cell, (bits, tone)) in self.dots {
-            let braille = char::from_u32(BRAILLE + u32::from(bits)).filter(|_| self.glyphs.has_braille);
-            canvas.cell(cell, tone, braille.unwrap_or('.'));
+            canvas.cell(cell, tone, if self.glyphs.has_braille { braille::character(bits) } else { '.' });
         }
         for (place, tone, text) in self.texts {
             canvas.part(place).text_at(0, 0, tone, &text);

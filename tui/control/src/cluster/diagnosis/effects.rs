@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use raftdeck_diagnosis::Kind;
+use raftdeck_jobs::user_of_worker;
 use raftdeck_shared::wire::ProblemCause;
 use raftdeck_types::ordered::Order as _;
 
@@ -49,6 +50,7 @@ pub(super) fn repeats(finding: &Finding, other: &Finding) -> bool {
     finding.object == other.object
         && match finding.kind {
             Kind::Unreachable => other.kind.is_connection_failure() || other.kind == Kind::Silent,
+            Kind::NearLimit => other.kind == Kind::QueueFull,
             Kind::Silent | Kind::FollowerBehind => other.kind.is_connection_failure() || other.kind == Kind::CutOff,
             _ => false,
         }
@@ -60,7 +62,7 @@ pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
         return cause.kind == Kind::CutOff && effect.seen_from == std::slice::from_ref(&cause.node);
     }
     let is_same_object = cause.object == effect.object;
-    let is_same_work = cause.queue == effect.queue && cause.handler == effect.handler;
+    let is_of_same_queue = cause.kind.is_of_work() && cause.queue == effect.queue;
     let is_absent = cause.kind.is_connection_failure() || matches!(cause.kind, Kind::Unreachable | Kind::Silent);
     let is_slow = matches!(cause.kind, Kind::SlowDisk | Kind::SlowLink | Kind::Cause(ProblemCause::TooFar));
     let has_bad_disk = matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::Resyncing | Kind::SecondCopy);
@@ -82,20 +84,14 @@ pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
         Kind::SlowCommits | Kind::Overloaded | Kind::FrequentElections | Kind::NoLeader => is_slow,
         Kind::LimitReached => cause.kind == Kind::QueueFull && cause.node == effect.node,
         Kind::UnknownOutcomes => matches!(cause.kind, Kind::FrequentElections | Kind::NoQuorum),
-        Kind::WorkerLost => is_same_work && matches!(cause.kind, Kind::NoWorker | Kind::PoisonJob),
-        Kind::HandlerFailing => is_same_work && matches!(cause.kind, Kind::WorkerFailing | Kind::PoisonJob),
-        Kind::JobsDiscarded => {
-            is_same_work && matches!(cause.kind, Kind::WorkerFailing | Kind::HandlerFailing | Kind::ScheduleFailing)
-        }
-        Kind::Backlog | Kind::Throttled => is_same_object && cause.kind == Kind::JobStuck,
-        Kind::HeldByKeys => {
-            is_same_object
-                && matches!(cause.kind, Kind::NoWorker | Kind::JobStuck | Kind::HandlerFailing | Kind::Paused)
-        }
-        Kind::QueueFull => {
-            is_same_object && matches!(cause.kind, Kind::NoWorker | Kind::JobStuck | Kind::Paused | Kind::Throttled)
-        }
-        Kind::ScheduleFailing => is_same_work && cause.kind == Kind::HandlerFailing,
+        Kind::ForwardsFail => is_same_object && is_absent,
+        Kind::NoWorker => match cause.kind {
+            Kind::HandlerUnavailable => cause.handler == effect.handler,
+            Kind::CredentialRefused => user_of_worker(&effect.worker) == Some(cause.object.name()),
+            _ => false,
+        },
+        Kind::HeldByKeys => is_of_same_queue && cause.kind != Kind::HeldByKeys,
+        Kind::QueueFull | Kind::NearLimit => is_of_same_queue,
         _ => false,
     }
 }

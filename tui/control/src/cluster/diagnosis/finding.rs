@@ -54,6 +54,10 @@ pub struct Finding {
     pub node: String,
     pub queue: String,
     pub handler: String,
+    /// The worker that it names, if any.
+    pub(super) worker: String,
+    /// The capacity that is near its limit, if any.
+    pub(super) resource: String,
     /// Empty if it concerns a whole node, or if there is only one group.
     pub groups: BTreeSet<u64>,
     pub detail: String,
@@ -81,6 +85,7 @@ impl Finding {
     pub(super) fn is_same(&self, other: &Finding) -> bool {
         self.kind == other.kind
             && self.object == other.object
+            && self.resource == other.resource
             && (self.handler == other.handler || self.detail == other.detail)
     }
 
@@ -99,7 +104,7 @@ impl Finding {
         let kind = Kind::of(problem);
         let object = match kind {
             Kind::WorkerFailing => Object::Worker(clean(&problem.worker)),
-            Kind::TokenExpires => Object::User(clean(&problem.user)),
+            _ if !problem.user.is_empty() => Object::User(clean(&problem.user)),
             _ if !problem.schedule.is_empty() => Object::Schedule(clean(&problem.schedule)),
             _ if !problem.queue.is_empty() => Object::Queue(clean(&problem.queue)),
             Kind::NoQuorum
@@ -123,6 +128,8 @@ impl Finding {
             node,
             queue: clean(&problem.queue),
             handler: clean(&problem.handler),
+            worker: clean(&problem.worker),
+            resource: clean(&problem.resource),
             groups: (problem.group > 0).then_some(problem.group).into_iter().collect_set(),
             detail: clean(&problem.detail),
             since_ms: (problem.since_ms > 0).then_some(problem.since_ms),
@@ -145,8 +152,7 @@ impl Finding {
         match self.kind {
             Kind::Cause(ProblemCause::ClosedPort) => "down: connection refused".to_owned(),
             Kind::Cause(ProblemCause::NoAnswer) => "unreachable: connections time out".to_owned(),
-            Kind::Cause(ProblemCause::Memory) if self.effects.is_empty() => "memory is almost full".to_owned(),
-            Kind::Cause(ProblemCause::Memory) => "memory is at its limit".to_owned(),
+            Kind::Cause(ProblemCause::Memory) if !self.effects.is_empty() => "memory is at its limit".to_owned(),
             Kind::Cause(ProblemCause::SetAside) => "has set corrupt files aside".to_owned(),
             Kind::FaultInjected if self.effects.iter().any(|effect| effect.kind == Kind::NoQuorum) => {
                 format!("no quorum; {}", self.detail)

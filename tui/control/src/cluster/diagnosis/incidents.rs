@@ -11,7 +11,7 @@ use raftdeck_types::ordered::{Collect as _, Order as _};
 use serde_json::Value;
 
 use super::{effects, finding::Finding};
-use crate::cluster::{groups, view::log_end};
+use crate::cluster::Health;
 
 /// The maximum of problems, of downtimes and of leader gaps that are kept.
 const KEPT_MAX: usize = 5_000;
@@ -48,6 +48,17 @@ impl Incident {
         json
     }
 
+    /// Late or lost work is one incident, whatever explains it. A problem without a handler is one of all handlers of its queue.
+    fn is_continued_by(&self, next: &Incident) -> bool {
+        let own = &self.finding;
+        let other = &next.finding;
+        if own.kind.is_of_work() && other.kind.is_of_work() {
+            return own.queue == other.queue
+                && (own.handler == other.handler || own.handler.is_empty() || other.handler.is_empty());
+        }
+        own.is_same(other) && own.handler == other.handler
+    }
+
     fn accounts_for(&self, other: &Incident) -> bool {
         // An outage keeps its own times, whatever has caused it.
         if other.finding.kind == Kind::NoLeader {
@@ -69,7 +80,9 @@ impl Incident {
 
 #[derive(Clone, Debug)]
 struct Recorded {
+    /// As it was first explained, and when.
     problem: Problem,
+    explained_ms: u64,
     severity: Severity,
     reporters: BTreeMap<u64, Account>,
 }
@@ -139,11 +152,21 @@ impl History {
     pub fn add(&mut self, node: u64, record: &JournalRecord) {
         if let Some(change) = &record.problem
             && let Some(problem) = &change.problem
+            // The absence of the voter is the incident.
+            && Kind::of(problem) != Kind::QuorumAtRisk
         {
-            let new = || Recorded { problem: problem.clone(), severity: Severity::Warning, reporters: BTreeMap::new() };
+            let new = || Recorded {
+                problem: problem.clone(),
+                explained_ms: u64::MAX,
+                severity: Severity::Warning,
+                reporters: BTreeMap::new(),
+            };
             let recorded = self.problems.entry((problem.since_ms, Identity::of(problem))).or_insert_with(new);
             recorded.severity = recorded.severity.max(Severity::of(problem));
-            recorded.problem = problem.clone();
+            if !change.ended && record.at_ms < recorded.explained_ms {
+                recorded.problem = problem.clone();
+                recorded.explained_ms = record.at_ms;
+            }
             let account = recorded.reporters.entry(node).or_default();
             if change.ended {
                 account.ended_ms = Some(record.at_ms);
@@ -206,9 +229,8 @@ impl History {
             .any(|problem| problem.since_ms == recorded.problem.since_ms && problem.kind == recorded.problem.kind);
         // Without a leader, nobody reports the problems of queues, and nobody knows that they have ended.
         let is_unknown = !finding.queue.is_empty() && recorded.problem.critical.is_some();
-        if let Some(now) = current.find(|now| now.is_same(finding) && now.since_ms <= finding.since_ms) {
-            finding.detail.clone_from(&now.detail);
-        } else if !is_reported && !is_unknown {
+        let is_current = current.any(|now| now.is_same(finding) && now.since_ms <= finding.since_ms);
+        if !is_current && !is_reported && !is_unknown {
             // Its reporters have ended without recording its end.
             let ends = recorded
                 .reporters
@@ -269,12 +291,13 @@ fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incid
 
 /// The only group of a cluster has the number 0, as in its problems.
 fn voters_by_group(statuses: &[&NodeStatus]) -> BTreeMap<u64, BTreeSet<u64>> {
-    let groups = groups::of(statuses.iter().copied());
-    if groups.is_empty() {
-        let newest = statuses.iter().max_by_key(|status| log_end(status));
-        return newest.iter().map(|status| (0, status.voters.iter().copied().collect_set())).collect_map();
+    let health = Health::of_statuses(statuses.iter().copied());
+    let mut voters = BTreeMap::new();
+    for group in health.groups() {
+        let number = if health.has_several_groups() { group.id.0 } else { 0 };
+        voters.insert(number, group.replicas.iter().map(|node| node.0).collect_set());
     }
-    groups.iter().map(|group| (group.id.0, group.replicas.iter().map(|node| node.0).collect_set())).collect_map()
+    voters
 }
 
 fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absence>) -> Vec<std::ops::Range<u64>> {
@@ -304,18 +327,16 @@ fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absen
 /// Joins the reports of one problem that overlap. Takes and returns them in the order of their starts.
 fn joined(all: Vec<Incident>) -> Vec<Incident> {
     let mut joined: Vec<Incident> = Vec::new();
-    let mut newest = BTreeMap::new();
+    let mut open: Vec<usize> = Vec::new();
     for next in all {
-        let key = (next.finding.kind, next.finding.object.clone(), next.finding.handler.clone());
-        match newest.get(&key).map(|position: &usize| &mut joined[*position]) {
-            Some(last) if next.since_ms() <= last.until_ms => {
-                last.until_ms = last.until_ms.max(next.until_ms);
-                last.finding.absorb(next.finding);
-            }
-            _ => {
-                newest.insert(key, joined.len());
-                joined.push(next);
-            }
+        open.retain(|position| next.since_ms() <= joined[*position].until_ms);
+        if let Some(&position) = open.iter().find(|position| joined[**position].is_continued_by(&next)) {
+            let first = &mut joined[position];
+            first.until_ms = first.until_ms.max(next.until_ms);
+            first.finding.absorb(next.finding);
+        } else {
+            open.push(joined.len());
+            joined.push(next);
         }
     }
     joined

@@ -52,7 +52,9 @@ pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
             Ok(status) => {
                 // Nodes of earlier releases do not apply these rules themselves.
                 let evident = NodeSample::of_status(status).problems();
-                for problem in status.problems.iter().chain(&evident) {
+                // A leader's view of its quorum is for the alerts. All statuses together tell more, and sooner.
+                let reported = status.problems.iter().filter(|problem| Kind::of(problem) != Kind::QuorumAtRisk);
+                for problem in reported.chain(&evident) {
                     merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
                 }
             }

@@ -3,25 +3,18 @@
 use std::collections::BTreeSet;
 
 use raftdeck_diagnosis::Kind;
-use raftdeck_shared::wire::{LinkState, NodeStatus, ProblemCause, Role};
+use raftdeck_shared::wire::{LinkState, NodeStatus, ProblemCause};
 use raftdeck_types::ordered::Collect as _;
 
 use super::{Finding, merge};
 use crate::cluster::{
-    groups::{self, State},
-    quorum::{Network, Nodes, Voters, is_frozen},
+    Health,
+    groups::{Group, State},
+    quorum::Nodes,
     view::log_end,
 };
 
 const GROUPS_NAMED_MAX: usize = 3;
-
-struct GroupHealth {
-    /// `None` in a cluster with one group.
-    id: Option<u64>,
-    state: State,
-    stalled_ms: Option<u64>,
-    network: Network,
-}
 
 pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of: &dyn Fn(u64) -> String) {
     let with_voters = statuses.iter().filter(|status| !status.voters.is_empty());
@@ -45,18 +38,21 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         }
         return;
     }
-    let groups = health(statuses, newest);
+    let health = Health::of_statuses(statuses.iter().copied());
+    let groups = health.groups();
+    // A problem does not name the only group of a cluster.
+    let shown_id = |group: &Group| health.has_several_groups().then_some(group.id.0);
     for (state, kind, words) in [
         (State::Lost, Kind::GroupLost, "all replicas are lost"),
         (State::NoQuorum, Kind::NoQuorum, "no quorum"),
         (State::Stalled, Kind::CommitsStalled, "nothing commits"),
         (State::Electing, Kind::NoLeader, "no leader"),
     ] {
-        let affected: Vec<&GroupHealth> = groups.iter().filter(|group| group.state == state).collect();
+        let affected: Vec<&Group> = groups.iter().filter(|group| group.state == state).collect();
         if affected.is_empty() {
             continue;
         }
-        let ids: BTreeSet<u64> = affected.iter().filter_map(|group| group.id).collect_set();
+        let ids: BTreeSet<u64> = affected.iter().copied().filter_map(shown_id).collect_set();
         // An election is a problem only if a majority has lacked a leader for some time.
         let reporters = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
         let stalled_ms = affected.iter().filter_map(|group| group.stalled_ms).max();
@@ -74,7 +70,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
         if let Some(node) = missing.first() {
             let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
-            merge(findings, Finding { groups: group.id.into_iter().collect_set(), ..at_risk });
+            merge(findings, Finding { groups: shown_id(group).into_iter().collect_set(), ..at_risk });
         }
     }
 }
@@ -84,33 +80,6 @@ fn all_answer(statuses: &[&NodeStatus]) -> bool {
     // The console keeps no addresses in its statuses, and a single empty node may only be waiting to join.
     (known.peek().is_some() || statuses.len() > 1)
         && known.all(|known| statuses.iter().any(|status| status.node == known.node))
-}
-
-fn health(statuses: &[&NodeStatus], newest: &NodeStatus) -> Vec<GroupHealth> {
-    if !newest.groups.is_empty() {
-        let all = groups::of(statuses.iter().copied()).into_iter();
-        return all
-            .map(|group| GroupHealth {
-                id: Some(group.id.0),
-                state: group.state,
-                stalled_ms: group.stalled_ms,
-                network: group.network,
-            })
-            .collect();
-    }
-    let network = Network::of_group(Voters::of_status(newest), statuses.iter().copied());
-    let has_leader = statuses.iter().any(|status| status.role() == Role::Leader && !is_frozen(status));
-    let stalled_ms = groups::stalled_ms(&network.voters, statuses.iter().copied());
-    let state = if !network.has_quorum() {
-        State::NoQuorum
-    } else if has_leader && stalled_ms.is_some() {
-        State::Stalled
-    } else if has_leader {
-        State::Ok
-    } else {
-        State::Electing
-    };
-    vec![GroupHealth { id: None, state, stalled_ms, network }]
 }
 
 fn is_cut_off_in(finding: &Finding, groups: &BTreeSet<u64>) -> bool {

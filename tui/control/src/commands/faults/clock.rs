@@ -31,4 +31,8 @@ impl SetFaults for Clock {
     fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
         Ok(vec![(cluster.id(&self.node)?, Fault::Clock(ClockFault { offset_ms: self.offset }))])
     }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.node]
+    }
 }

@@ -14,10 +14,10 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
-use super::timed::{Faults, Set, SetFaults};
+use super::timed::{Faults, Set, SetFaults, Timed};
 use crate::{
-    cluster::quorum::Network,
-    commands::{cluster::Cluster, execute::Outcome, group_effect},
+    cluster::Disruption,
+    commands::{Chosen, ForRows, cluster::Cluster, execute::Outcome, words},
     failure::Failure,
     text::{count, format_duration, ms},
 };
@@ -86,7 +86,7 @@ impl SetFaults for Cut {
     fn outcome(&self, cluster: &Cluster, _: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
         let sides = self.sides(cluster)?;
         let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
-        let effect = sides.effect(&cluster.network, cluster);
+        let effect = sides.effect(cluster);
         let links = count(cut.len(), "link");
         let text = format!(
             "{links} cut for {} (`raftdeck heal` ends it sooner)\n{}",
@@ -95,6 +95,20 @@ impl SetFaults for Cut {
         );
         let json = json!({ "cut": cut, "one_way": self.one_way, "for_ms": ms(lasts), "effect": effect });
         Ok(Outcome::new(&json, text))
+    }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        self.sides.iter_mut().collect()
+    }
+}
+
+impl ForRows for Timed<Cut> {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Timed::with_default_duration(Cut { sides: vec![chosen.nodes()?.join(",")], one_way: false })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.fault.sides, &[])
     }
 }
 
@@ -145,13 +159,14 @@ impl Sides {
     }
 
     /// Describes what each side can do afterwards. Cuts that are in force already count too.
-    fn effect(&self, before: &Network, cluster: &Cluster) -> Vec<String> {
-        let mut after = before.clone();
-        self.links().iter().for_each(|(a, b)| after.cut(*a, *b));
+    fn effect(&self, cluster: &Cluster) -> Vec<String> {
+        let cuts = self.links().into_iter().map(|(a, b)| Disruption::Fault(a, Fault::Cut(CutFault { peer: b.0 })));
+        let health = cluster.health.after(&Vec::from_iter(cuts));
+        let after = &health.first().network;
         let of_side = |side: &Vec<NodeId>| {
-            if !cluster.groups.is_empty() {
-                let groups = group_effect::names(cluster, |group| {
-                    let after = group_effect::network(group, &after);
+            if health.has_several_groups() {
+                let groups = cluster.group_names(|group| {
+                    let after = &health.groups()[group.id.position()].network;
                     side.iter().any(|node| after.voters.contains(*node) && after.can_lead(*node))
                 });
                 return format!("{}: quorum in {}", cluster.names(side, ","), groups.as_deref().unwrap_or("no group"));
@@ -162,7 +177,7 @@ impl Sides {
             format!("{}: {} of {} voters, {verdict}", cluster.names(side, ","), share.have, share.of)
         };
         let cut = self.0.concat();
-        let free: Vec<NodeId> = before.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
+        let free: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
         let rest = (!free.is_empty()).then(|| format!("{} still reaches every side", cluster.names(&free, ",")));
         self.0.iter().map(of_side).chain(rest).collect()
     }
@@ -171,17 +186,11 @@ impl Sides {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{cluster::quorum::Voters, commands::Node};
+    use crate::cluster::health::tests::healthy;
 
     /// Nodes n1, n2, .. that all run and are connected.
     fn cluster(nodes: u64) -> Cluster {
-        let ids = || (1..=nodes).map(NodeId);
-        let mut network = Network::default();
-        network.voters = Voters { current: ids().collect(), ..Voters::default() };
-        network.up = ids().collect();
-        let node =
-            |id: NodeId| Node { id: Some(id), name: id.to_string(), api: String::new(), takes_faults: Some(true) };
-        Cluster { nodes: ids().map(node).collect(), network, ..Cluster::default() }
+        Cluster::of_statuses(nodes, &healthy(nodes))
     }
 
     fn parse(words: &[&str]) -> Result<Vec<Vec<u64>>, String> {
@@ -221,7 +230,7 @@ mod tests {
     }
 
     fn effect(words: &str, cluster: &Cluster) -> Vec<String> {
-        Sides::parse(&[words.to_owned()], cluster).unwrap().effect(&cluster.network, cluster)
+        Sides::parse(&[words.to_owned()], cluster).unwrap().effect(cluster)
     }
 
     #[test]
@@ -235,7 +244,7 @@ mod tests {
             effect("n1,n2 / n3,n4", &five),
             ["n1,n2: 3 of 5 voters, quorum", "n3,n4: 3 of 5 voters, quorum", "n5 still reaches every side"]
         );
-        five.network = five.network.without(NodeId(5));
+        five.health = five.health.after(&[Disruption::Stop(NodeId(5))]);
         assert_eq!(effect("n1,n2 / n3,n4,n5", &five)[1], "n3,n4,n5: 2 of 5 voters, no quorum");
     }
 
@@ -244,8 +253,8 @@ mod tests {
     fn the_effect_includes_earlier_cuts() {
         let mut three = cluster(3);
         assert_eq!(effect("n1 n2", &three)[0], "n1,n2: 2 of 3 voters, quorum");
-        three.network.cut(NodeId(1), NodeId(2));
-        three.network.cut(NodeId(1), NodeId(3));
+        let cuts = [2, 3].map(|peer| Disruption::Fault(NodeId(1), Fault::Cut(CutFault { peer })));
+        three.health = three.health.after(&cuts);
         assert_eq!(effect("n1 n2", &three), ["n1,n2: 1 of 3 voters, no quorum", "n3: 1 of 3 voters, no quorum"]);
     }
 }

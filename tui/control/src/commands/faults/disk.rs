@@ -50,4 +50,8 @@ impl SetFaults for Disk {
         };
         Ok(vec![(cluster.id(&self.node)?, fault)])
     }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.node]
+    }
 }

@@ -20,4 +20,8 @@ impl SetFaults for Freeze {
     fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
         Ok(vec![(cluster.id(&self.node)?, Fault::Pause(PauseFault {}))])
     }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.node]
+    }
 }

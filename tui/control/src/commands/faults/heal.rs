@@ -9,11 +9,15 @@ use serde_json::json;
 use crate::{
     cluster::one_node,
     commands::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Risk, Statuses},
         cluster::{Cluster, Node},
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
     },
     failure::Failure,
+    object::ObjectId,
     text::count,
 };
 
@@ -50,19 +54,44 @@ impl Heal {
     }
 }
 
-impl Execute for Heal {
+impl Change for Heal {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Repair);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn asks(&self) -> bool {
-        false
+    type Facts = ();
+    /// Each node with the ids of its faults; no ids mean all of them.
+    type Plan = Vec<(Node, Vec<u64>)>;
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let orders = self.orders(cluster)?;
+        let unreachable = Vec::from_iter(orders.iter().filter_map(|(node, _)| node.check_reachable().err()));
+        if let Some(first) = unreachable.first()
+            && unreachable.len() == orders.len()
+        {
+            return Err(first.clone().into());
+        }
+        let what = if self.what.is_empty() { "all nodes".to_owned() } else { self.what.join(", ") };
+        let after = "these injected faults have ended; killed nodes stay down";
+        let mut preview = Preview::new(format!("Heal {what}?"), cluster.quorum(), after);
+        // Without names, one node that answers is enough.
+        if !self.what.is_empty() {
+            preview.partial_failure = unreachable.into_iter().next();
+        }
+        Ok((orders.into_iter().map(|(node, ids)| (node.clone(), ids)).collect(), preview))
+    }
+
+    async fn apply(&self, orders: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let cluster = Cluster::gather(target).await?;
-        let orders = self.orders(&cluster)?;
         let answers =
             join_all(orders.iter().map(|(node, ids)| one_node::heal(&target.credentials, &node.api, ids.clone())))
                 .await;
@@ -87,21 +116,22 @@ impl Execute for Heal {
         lines.extend(unreachable.iter().map(|name| format!("{name}: not reachable")));
         Ok(Outcome::new(&json!({ "healed": healed, "unreachable": unreachable }), lines.join("\n")))
     }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.what.iter_mut().collect(), ..Adjustable::default() }
+    }
 }
 
-impl LivePreview for Heal {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let orders = self.orders(cluster)?;
-        let checks = orders.iter().map(|(node, _)| node.check_reachable());
-        // Without names, one node that answers is enough.
-        if !self.what.is_empty() || checks.clone().all(|check| check.is_err()) {
-            checks.collect::<Result<(), _>>()?;
-        }
-        let what = if self.what.is_empty() { "all nodes".to_owned() } else { self.what.join(", ") };
-        Ok(Preview::new(
-            format!("Heal {what}?"),
-            cluster.describe(&cluster.network),
-            "these injected faults have ended; killed nodes stay down",
-        ))
+impl ForRows for Heal {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let id = |object: &ObjectId| match object {
+            ObjectId::Fault { node, number } => Ok(format!("{}:{number}", chosen.name_of(*node)?)),
+            _ => Err(chosen.expected("faults")),
+        };
+        Ok(Heal { what: chosen.objects.iter().map(id).collect::<Result<_, _>>()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.what, &[])
     }
 }

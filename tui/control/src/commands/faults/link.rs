@@ -78,4 +78,8 @@ impl SetFaults for Link {
         let back = (!self.one_way).then(|| (b, self.towards(a)));
         Ok(std::iter::once((a, self.towards(b))).chain(back).collect())
     }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.a, &mut self.b]
+    }
 }

@@ -5,7 +5,7 @@
 //! - a preview assumes the worst of each fault, new or active: a link that loses all messages, flaps, or is too slow for an election
 //!   is cut, and a disk that stalls for an election timeout is a node that is down.
 
-use std::time::Duration;
+use std::{fmt::Debug, time::Duration};
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -19,26 +19,35 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    cluster::{Target, one_node, quorum::Network},
+    cluster::{Disruption, Health, Target, one_node},
     commands::{
+        Adjustable,
+        change::{Change, Statuses},
         cluster::Cluster,
-        execute::{Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        group_effect,
-        preview::{LivePreview, Preview},
+        execute::{Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
     },
     failure::Failure,
     read::faults::place,
     text::{format_duration, ms, values},
 };
 
+const DURATION_DEFAULT: &str = "60s";
+
 /// A command that sets faults for a time.
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Timed<F: Args> {
     #[command(flatten)]
-    fault: F,
+    pub(super) fault: F,
     /// How long it lasts (max 10m); it then heals by itself
-    #[arg(long = "for", value_name = "DURATION", default_value = "60s", value_parser = lasts)]
+    #[arg(long = "for", value_name = "DURATION", default_value = DURATION_DEFAULT, value_parser = lasts)]
     lasts: Duration,
+}
+
+impl<F: Args> Timed<F> {
+    pub(super) fn with_default_duration(fault: F) -> Result<Timed<F>, Failure> {
+        Ok(Timed { fault, lasts: lasts(DURATION_DEFAULT)? })
+    }
 }
 
 pub(super) fn lasts(text: &str) -> Result<Duration, String> {
@@ -53,7 +62,10 @@ pub(super) fn lasts(text: &str) -> Result<Duration, String> {
 pub(super) type Faults = Vec<(NodeId, Fault)>;
 
 /// The arguments of a command that sets faults.
-pub(super) trait SetFaults: Args + Send + Sync + 'static {
+pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
+    /// Returns the arguments that name nodes.
+    fn nodes_mut(&mut self) -> Vec<&mut String>;
+
     fn question(&self, cluster: &Cluster) -> Result<String, Failure>;
 
     fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure>;
@@ -67,24 +79,40 @@ pub(super) trait SetFaults: Args + Send + Sync + 'static {
     }
 }
 
-impl<F: SetFaults> Execute for Timed<F> {
+impl<F: SetFaults> Change for Timed<F> {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Fault);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let cluster = Cluster::gather(target).await?;
-        let faults = self.fault.faults(&cluster)?;
-        let warning = group_effect::warning(&cluster, &cluster.worst_network(&faults));
-        let outcome = self.fault.outcome(&cluster, set(target, &cluster, faults, self.lasts).await?, self.lasts)?;
-        Ok(Outcome { text: outcome.text + &warning, ..outcome })
-    }
-}
+    type Facts = ();
+    type Plan = Injection;
 
-impl<F: SetFaults> LivePreview for Timed<F> {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        preview(cluster, self.fault.question(cluster)?, &self.fault.faults(cluster)?, self.lasts)
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let question = self.fault.question(cluster)?;
+        let injection = Injection::new(cluster, self.fault.faults(cluster)?)?;
+        let mut preview = preview(cluster, question, &injection.faults);
+        if !injection.faults.iter().any(|(_, fault)| ends_process(fault)) {
+            preview.note += &format!(" The fault ends after {}.", format_duration(self.lasts));
+            // Faults have no ids before they are set, and `heal` without ids would end the earlier ones too.
+            if !cluster.health.has_faults() {
+                preview = preview.with_undo(&["heal"]);
+            }
+        }
+        Ok((injection, preview))
+    }
+
+    async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let set = injection.set(&context.target()?, self.lasts).await?;
+        self.fault.outcome(&injection.cluster, set, self.lasts)
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.fault.nodes_mut(), duration: Some(&mut self.lasts), ..Adjustable::default() }
     }
 }
 
@@ -97,90 +125,83 @@ pub(super) struct Set {
     place: String,
 }
 
-fn check(cluster: &Cluster, faults: &Faults) -> Result<(), String> {
-    for (node, fault) in faults {
-        faults::check(fault)?;
-        cluster.by_id(*node).map_or_else(|| Err(format!("{node} is not known")), |node| node.check_faults())?;
-    }
-    Ok(())
-}
-
-/// Sets all faults at the same time.
-pub(super) async fn set(
-    target: &Target,
-    cluster: &Cluster,
+/// Faults that their nodes will accept.
+#[derive(Debug)]
+pub struct Injection {
+    /// The cluster before the faults, for its addresses and for the reply.
+    cluster: Cluster,
     faults: Faults,
-    lasts: Duration,
-) -> Result<Vec<Set>, Failure> {
-    check(cluster, &faults)?;
-    let set = faults.into_iter().filter_map(|(node, fault)| Some((cluster.by_id(node)?, fault)));
-    let set = set.map(|(node, fault)| async move {
-        let (name, what) = (&node.name, faults::words(&fault));
-        let place = place(name, &fault, |id| cluster.name(id));
-        match one_node::inject(&target.credentials, &node.api, fault, lasts, target.caller.label()).await {
-            Ok(set) => Ok(Set { id: format!("{name}:{}", set.id), kind: faults::kind(&fault), what, place }),
-            Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::why(&status))),
+}
+
+impl Injection {
+    pub(super) fn new(cluster: &Cluster, faults: Faults) -> Result<Injection, Failure> {
+        for (node, fault) in &faults {
+            faults::check(fault)?;
+            cluster.by_id(*node).ok_or_else(|| format!("{node} is not known"))?.check_faults()?;
         }
-    });
-    Ok(join_all(set).await.into_iter().collect::<Result<Vec<_>, String>>()?)
-}
-
-/// Describes what faults would do to the quorum.
-pub(super) fn preview(
-    cluster: &Cluster,
-    question: String,
-    faults: &Faults,
-    lasts: Duration,
-) -> Result<Preview, Failure> {
-    check(cluster, faults)?;
-    Ok(unchecked_preview(cluster, question, faults, lasts))
-}
-
-/// Does the same without asking whether the nodes take faults.
-pub(super) fn unchecked_preview(cluster: &Cluster, question: String, faults: &Faults, lasts: Duration) -> Preview {
-    let after = cluster.worst_network(faults);
-    let hits_leader = cluster.leader.is_some_and(|leader| !after.can_lead(leader));
-    let is_process = faults.iter().any(|(_, fault)| ends_process(fault));
-    let undo = if !is_process {
-        "heal (H)"
-    } else if cluster.is_local {
-        "restart the node (r)"
-    } else {
-        "start the node again where it ran; this console cannot"
-    };
-    let end = if is_process { String::new() } else { format!("; ends by itself after {}", format_duration(lasts)) };
-    let usually = if cluster.election_timeout_ms < 1_000 { "usually < 1 s" } else { "some seconds" };
-    let preview = Preview {
-        note: match (after.has_quorum(), hits_leader) {
-            (true, true) => {
-                let leader = cluster.leader.map(|leader| cluster.name(leader)).unwrap_or_default();
-                format!("{leader} is the leader: submits wait until a new leader is elected ({usually}).")
-            }
-            (true, false) => cost(cluster, faults),
-            (false, _) => format!("No job is accepted until {}.", remedy(cluster, &after, is_process)),
-        },
-        undo: format!("{undo}{end}"),
-        loses_quorum: !after.has_quorum(),
-        hits_leader,
-        ..Preview::new(question, cluster.describe(&cluster.network), cluster.describe(&after))
-    };
-    if cluster.groups.is_empty() {
-        return preview;
+        Ok(Injection { cluster: cluster.clone(), faults })
     }
-    let (lost, electing) =
-        (group_effect::without_quorum(cluster, &after), group_effect::losing_leader(cluster, &after));
-    let note = match (&lost, &electing) {
-        (Some(_), _) => "A group without a quorum accepts no writes until a majority of its replicas is back.".into(),
-        (None, Some(groups)) => format!("Writes to {groups} wait for an election ({usually})."),
-        (None, None) => "Every leader keeps its quorum.".into(),
-    };
-    Preview { note, loses_quorum: lost.is_some(), hits_leader: electing.is_some(), ..preview }
+
+    /// Sets all faults at the same time.
+    pub(super) async fn set(&self, target: &Target, lasts: Duration) -> Result<Vec<Set>, Failure> {
+        let cluster = &self.cluster;
+        let set = self.faults.iter().filter_map(|(node, fault)| Some((cluster.by_id(*node)?, *fault)));
+        let set = set.map(|(node, fault)| async move {
+            let name = &node.name;
+            let what = faults::words(&fault);
+            let place = place(name, &fault, |id| cluster.name(id));
+            match one_node::inject(&target.credentials, &node.api, fault, lasts, target.caller.label()).await {
+                Ok(set) => Ok(Set { id: format!("{name}:{}", set.id), kind: faults::kind(&fault), what, place }),
+                Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::why(&status))),
+            }
+        });
+        Ok(join_all(set).await.into_iter().collect::<Result<Vec<_>, String>>()?)
+    }
+}
+
+/// Describes what faults would do to the leaders and the quorums.
+pub(super) fn preview(cluster: &Cluster, question: String, faults: &Faults) -> Preview {
+    let disruptions = Vec::from_iter(faults.iter().map(|(node, fault)| Disruption::Fault(*node, *fault)));
+    let after = cluster.health.after(&disruptions);
+    let ending = Vec::from_iter(faults.iter().filter(|(_, fault)| ends_process(fault)).map(|(node, _)| node));
+    let cause =
+        if ending.is_empty() { "this fault".to_owned() } else { format!("stopping {}", cluster.names(ending, ", ")) };
+    Preview {
+        note: note(cluster, faults, &after),
+        warnings: Vec::from_iter(cluster.quorum_warning(&cause, &after)),
+        loses_quorum: !after.has_quorum(),
+        hits_leader: cluster.health.groups().iter().any(|group| group.loses_leader(&after)),
+        ..Preview::new(question, cluster.quorum(), cluster.describe_quorum(&after))
+    }
+}
+
+/// Says what faults mean for clients.
+fn note(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
+    let usually = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
+    let electing = cluster.group_names(|group| group.loses_leader(after));
+    if after.has_several_groups() {
+        return match electing {
+            _ if !after.has_quorum() => {
+                "A group without a quorum accepts no writes until a majority of its replicas is back.".into()
+            }
+            Some(groups) => format!("Writes to {groups} wait for an election ({usually})."),
+            None => "Every leader keeps its quorum.".into(),
+        };
+    }
+    match cluster.health.first().leader {
+        _ if !after.has_quorum() => format!("No job is accepted until {}.", remedy(cluster, faults, after)),
+        Some(leader) if electing.is_some() => {
+            format!("{} is the leader: submits wait until a new leader is elected ({usually}).", cluster.name(leader))
+        }
+        _ => cost(cluster, faults),
+    }
 }
 
 /// Describes how the cluster regains its quorum.
-fn remedy(cluster: &Cluster, after: &Network, is_process: bool) -> String {
-    let down = after.down();
-    match (is_process || !cluster.network.has_quorum(), down.len()) {
+fn remedy(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
+    let down = after.first().network.down();
+    let needs_restart = faults.iter().any(|(_, fault)| ends_process(fault)) || !cluster.health.has_quorum();
+    match (needs_restart, down.len()) {
         (false, _) | (_, 0) => "you heal the fault or it ends".into(),
         (true, 1) => format!("you restart {}", cluster.names(&down, " ")),
         (true, _) => format!("you restart enough of {}", cluster.names(&down, " ")),
@@ -194,7 +215,8 @@ fn ends_process(fault: &Fault) -> bool {
 /// Describes the cost of faults that leave the quorum intact. A slow link or disk delays commits only if every majority
 /// depends on it.
 fn cost(cluster: &Cluster, faults: &Faults) -> String {
-    let mut spared = cluster.network.clone();
+    let group = cluster.health.first();
+    let mut spared = group.network.clone();
     for (node, fault) in faults {
         match fault {
             Fault::Link(link) => spared.cut(*node, NodeId(link.peer)),
@@ -207,7 +229,7 @@ fn cost(cluster: &Cluster, faults: &Faults) -> String {
         }
     }
     // The leader's own disk is one of those that a majority needs.
-    let is_spared = cluster.leader.is_some_and(|leader| match spared.up.contains(&leader) {
+    let is_spared = group.leader.is_some_and(|leader| match spared.up.contains(&leader) {
         true => spared.can_lead(leader),
         false => spared.has_quorum(),
     });

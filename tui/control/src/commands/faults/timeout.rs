@@ -9,12 +9,15 @@ use raftdeck_shared::{
 };
 use serde_json::json;
 
-use super::timed::{self, Faults};
+use super::timed::{Faults, Injection};
 use crate::{
     commands::{
+        Chosen, ForRows,
+        change::{Change, Statuses},
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
     },
     failure::Failure,
 };
@@ -32,17 +35,23 @@ pub struct Timeout {
 impl Timeout {
     fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
         let fault = |name: &String| match cluster.id(name)? {
-            id if cluster.leader == Some(id) => Err(format!("{name} is the leader, which has no election timeout")),
+            id if cluster.health.first().leader == Some(id) => {
+                Err(format!("{name} is the leader, which has no election timeout"))
+            }
             id => Ok((id, Fault::ElectionTimeout(ElectionTimeoutFault {}))),
         };
         Ok(self.nodes.iter().map(fault).collect::<Result<Faults, String>>()?)
     }
 }
 
-impl Execute for Timeout {
+impl Change for Timeout {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    type Plan = Injection;
 
     fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
         match cluster.shown_group {
@@ -53,25 +62,35 @@ impl Execute for Timeout {
         }
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let cluster = Cluster::gather(target).await?;
-        timed::set(target, &cluster, self.faults(&cluster)?, TIMEOUT).await?;
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let injection = Injection::new(cluster, self.faults(cluster)?)?;
+        let group = if cluster.health.has_several_groups() { " in g1" } else { "" };
+        let question = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
+        let note = match cluster.health.first().leader {
+            Some(_) => "The other nodes refuse their votes while they hear the leader.",
+            None => "The first node to get the votes of a majority becomes the leader.",
+        };
+        Ok((injection, Preview { note: note.into(), ..Preview::new(question, cluster.quorum(), cluster.quorum()) }))
+    }
+
+    async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        injection.set(&context.target()?, TIMEOUT).await?;
         let text = format!("election timeout expires now: {}", self.nodes.join(", "));
         Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
     }
 }
 
-impl LivePreview for Timeout {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let group = if cluster.groups.is_empty() { "" } else { " in g1" };
-        let question = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
-        let note = match cluster.leader {
-            Some(_) => "The other nodes refuse their votes while they hear the leader.",
-            None => "The first node to get the votes of a majority becomes the leader.",
-        };
-        let preview = timed::preview(cluster, question, &self.faults(cluster)?, TIMEOUT)?;
-        Ok(Preview { note: note.into(), undo: "none".into(), ..preview })
+impl ForRows for Timeout {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Timeout { nodes: chosen.nodes()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.nodes, &[])
     }
 }
 

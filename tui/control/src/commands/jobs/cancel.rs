@@ -1,26 +1,29 @@
 //! `cancel`: ends jobs before they complete.
 
 use clap::Args;
-use raftdeck_jobs::JobState;
 use raftdeck_shared::{
     client::{BulkAction, Client},
     ids::JobId,
+    wire::JobState,
 };
 use serde_json::json;
 
 use super::{
-    dependents,
-    selection::{self, Selection},
+    by_id,
+    selected::{JobsPlan, Scope, Selected},
+    selection::Selection,
 };
 use crate::{
     cluster::CALL_TIMEOUT,
     commands::{
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
-        preview::{Bound, BoundPreview, Preview},
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     failure::Failure,
     text::{job_error, job_state},
 };
+
+pub(super) const NO_WAY_BACK: &str = "A later retry runs them at once, whenever they were due.";
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Cancel {
@@ -28,48 +31,63 @@ pub struct Cancel {
     jobs: Selection,
 }
 
-impl Execute for Cancel {
+impl Change for Cancel {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let client = target.client_of_caller()?;
-        let dependents = dependents::count(&self.jobs, BulkAction::Cancel, target).await;
-        let outcome = if self.jobs.is_by_id() {
-            selection::each(&self.jobs.ids, async |id| cancel(&client, id).await).await
-        } else {
-            self.jobs.run(BulkAction::Cancel, &client, &target.caller).await?
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Cancel, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) = selected.plan(&self.jobs, "cancelled, and not run again", |found| {
+            found.refusal(|job| too_late(job.id, job.state()))
+        })?;
+        preview.note = format!(
+            "{} A running job ends when its worker learns of it. {NO_WAY_BACK}",
+            plan.dependents.if_cancelled()
+        );
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        let outcome = match &plan.scope {
+            Scope::Ids(ids) => by_id::each(ids, async |id| cancel(&client, id).await).await,
+            Scope::Matching(bulk) => bulk.run(&client, context).await?,
         };
-        Ok(dependents.add_to(outcome))
+        Ok(plan.dependents.add_to(outcome))
     }
 }
 
-impl BoundPreview for Cancel {
-    fn is_guarded(&self) -> bool {
-        self.jobs.has_idle_filter()
+impl ForRows for Cancel {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Cancel, &chosen.objects)?;
+        Ok(Cancel { jobs })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (preview, jobs) = self.jobs.bind(BulkAction::Cancel, "cancelled, and not run again", context).await?;
-        let dependents = dependents::count(&jobs, BulkAction::Cancel, &context.target()?).await;
-        let note = format!("{} A running job ends when its worker learns of it.", dependents.if_cancelled());
-        Ok(Bound::to(
-            Preview { note, undo: "retry them (r), or retry --dependents".into(), ..preview },
-            Cancel { jobs },
-        ))
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
     }
+}
+
+fn too_late(id: u64, state: JobState) -> Option<String> {
+    let is_over = matches!(state, JobState::Completed | JobState::Discarded);
+    is_over.then(|| format!("job {id} already {}", job_state(state.into())))
 }
 
 async fn cancel(client: &Client, id: u64) -> Result<Outcome, String> {
     let reply = client.cancel(JobId(id), CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
     let state = job_state(reply.state);
-    let text = match state == JobState::Running.as_str() {
-        true => format!("job {id} is running: its worker is asked to stop"),
-        false => format!("job {id} {state}"),
+    let text = match reply.state() {
+        JobState::Running => format!("job {id} is running: its worker is asked to stop"),
+        _ => format!("job {id} {state}"),
     };
-    let is_over = matches!(state, "completed" | "discarded");
-    let failed = is_over.then(|| format!("job {id} already {state}"));
+    let failed = too_late(id, reply.state());
     let json = json!({ "id": id, "state": state, "index": reply.index });
     Ok(Outcome { failed, ..Outcome::new(&json, text) })
 }

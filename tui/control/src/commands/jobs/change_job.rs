@@ -1,18 +1,24 @@
 //! `suspend`, `unsuspend` and `terminate`.
 
 use clap::Args;
-use raftdeck_shared::{client::BulkAction, wire::ChangeJobRequest};
+use raftdeck_shared::{
+    client::BulkAction,
+    states,
+    wire::{ChangeJobRequest, Job, JobState},
+};
 use serde_json::json;
 
 use super::{
-    dependents,
-    selection::{self, Selection},
+    by_id::{self, Found},
+    cancel::NO_WAY_BACK,
+    selected::{Jobs, JobsPlan, Scope, Selected},
+    selection::Selection,
 };
 use crate::{
-    cluster::{CALL_TIMEOUT, Target},
+    cluster::CALL_TIMEOUT,
     commands::{
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
-        preview::{Bound, BoundPreview, Preview},
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     failure::Failure,
     text::{job_error, job_state},
@@ -24,25 +30,41 @@ pub struct Suspend {
     jobs: Selection,
 }
 
-impl Execute for Suspend {
+impl Change for Suspend {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        run(BulkAction::Suspend, &self.jobs, target).await
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Suspend, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) =
+            selected.plan(&self.jobs, "suspended: they do not start", |found| refusal(BulkAction::Suspend, found))?;
+        preview.note = "Later jobs with the same key may overtake them.".into();
+        if all_wait_for_their_time(selected, JobState::Scheduled) {
+            preview = preview.with_undo(&[vec!["unsuspend".to_owned()], self.jobs.words()].concat());
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        apply(BulkAction::Suspend, plan, context).await
     }
 }
 
-impl BoundPreview for Suspend {
-    fn is_guarded(&self) -> bool {
-        self.jobs.has_idle_filter()
+impl ForRows for Suspend {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Suspend, &chosen.objects)?;
+        Ok(Suspend { jobs })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (preview, jobs) = self.jobs.bind(BulkAction::Suspend, "suspended: they do not start", context).await?;
-        let note = "Later jobs with the same key may overtake them.".into();
-        Ok(Bound::to(Preview { note, undo: "unsuspend them".into(), ..preview }, Suspend { jobs }))
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
     }
 }
 
@@ -52,26 +74,42 @@ pub struct Unsuspend {
     jobs: Selection,
 }
 
-impl Execute for Unsuspend {
+impl Change for Unsuspend {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        run(BulkAction::Unsuspend, &self.jobs, target).await
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Unsuspend, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) = selected.plan(&self.jobs, "available, or scheduled until their time", |found| {
+            refusal(BulkAction::Unsuspend, found)
+        })?;
+        preview.note = "They start after the jobs that are available already.".into();
+        if all_wait_for_their_time(selected, JobState::Suspended) {
+            preview = preview.with_undo(&[vec!["suspend".to_owned()], self.jobs.words()].concat());
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        apply(BulkAction::Unsuspend, plan, context).await
     }
 }
 
-impl BoundPreview for Unsuspend {
-    fn is_guarded(&self) -> bool {
-        self.jobs.has_idle_filter()
+impl ForRows for Unsuspend {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Unsuspend, &chosen.objects)?;
+        Ok(Unsuspend { jobs })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (preview, jobs) =
-            self.jobs.bind(BulkAction::Unsuspend, "available, or scheduled until their time", context).await?;
-        let note = "They start after the jobs that are available already.".into();
-        Ok(Bound::to(Preview { note, undo: "suspend them".into(), ..preview }, Unsuspend { jobs }))
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
     }
 }
 
@@ -81,43 +119,73 @@ pub struct Terminate {
     jobs: Selection,
 }
 
-impl Execute for Terminate {
+impl Change for Terminate {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let dependents = dependents::count(&self.jobs, BulkAction::Terminate, target).await;
-        Ok(dependents.add_to(run(BulkAction::Terminate, &self.jobs, target).await?))
-    }
-}
+    type Facts = Selected;
+    type Plan = JobsPlan;
 
-impl BoundPreview for Terminate {
-    fn is_guarded(&self) -> bool {
-        self.jobs.has_idle_filter()
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Terminate, context).await
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (preview, jobs) = self.jobs.bind(BulkAction::Terminate, "cancelled at once", context).await?;
-        let dependents = dependents::count(&jobs, BulkAction::Terminate, &context.target()?).await;
-        let note = format!(
-            "{} A worker continues until its next heartbeat, and its result is refused.",
-            dependents.if_cancelled()
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) =
+            selected.plan(&self.jobs, "cancelled at once", |found| refusal(BulkAction::Terminate, found))?;
+        preview.note = format!(
+            "{} A worker continues until its next heartbeat, and its result is refused. {NO_WAY_BACK}",
+            plan.dependents.if_cancelled()
         );
-        Ok(Bound::to(Preview { note, undo: "retry them (r)".into(), ..preview }, Terminate { jobs }))
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        apply(BulkAction::Terminate, plan, context).await
     }
 }
 
-async fn run(change: BulkAction, jobs: &Selection, target: &Target) -> Result<Outcome, Failure> {
-    let client = &target.client_of_caller()?;
-    let call = |id| client.call(ChangeJobRequest { id, change: change.to_string(), session: None }, CALL_TIMEOUT);
-    let by_id = async |id| {
-        let reply = call(id).await.map_err(|error| job_error(id, &error))?;
+impl ForRows for Terminate {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Terminate, &chosen.objects)?;
+        Ok(Terminate { jobs })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+/// Only then does the opposite command restore them: a due job starts or loses its place, and a filter matches other jobs too.
+fn all_wait_for_their_time(selected: &Selected, state: JobState) -> bool {
+    let Jobs::ById { found, read_at_ms } = &selected.jobs else { return false };
+    let waits = |job: &Job| job.state() == state && job.run_at_ms > *read_at_ms;
+    found.iter().all(|found| found.job().is_some_and(waits))
+}
+
+fn refusal(change: BulkAction, found: &Found) -> Option<String> {
+    found.refusal(|job| {
+        let state = states::from_number(job.state)?;
+        if change.states().contains(&state) {
+            None
+        } else {
+            Some(format!("cannot {change} job {}: it is {state}", job.id))
+        }
+    })
+}
+
+async fn apply(change: BulkAction, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+    let client = context.target()?.client_of_caller()?;
+    let change_one = async |id| {
+        let request = ChangeJobRequest { id, change: change.to_string(), session: None };
+        let reply = client.call(request, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
         let state = job_state(reply.state);
         Ok(Outcome::new(&json!({ "id": id, "state": state, "index": reply.index }), format!("job {id} {state}")))
     };
-    if jobs.is_by_id() {
-        return Ok(selection::each(&jobs.ids, by_id).await);
-    }
-    jobs.run(change, client, &target.caller).await
+    let outcome = match &plan.scope {
+        Scope::Ids(ids) => by_id::each(ids, change_one).await,
+        Scope::Matching(bulk) => bulk.run(&client, context).await?,
+    };
+    Ok(plan.dependents.add_to(outcome))
 }

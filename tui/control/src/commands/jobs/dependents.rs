@@ -10,7 +10,10 @@ use raftdeck_shared::{
 };
 use raftdeck_types::ordered::Collect as _;
 
-use super::selection::{self, Found, Selection};
+use super::{
+    by_id::{self, Found},
+    selection::Selection,
+};
 use crate::{
     cluster::{CALL_TIMEOUT, Target},
     commands::execute::Outcome,
@@ -22,51 +25,57 @@ use crate::{
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAGE_JOBS: u32 = 1000;
 
+/// The clock of this machine may be this far behind those of the nodes.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(600);
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Dependents {
-    Counted(usize),
+    Counted {
+        jobs: usize,
+        /// This many of them have passed their expiry.
+        expired: usize,
+    },
     /// There are too many jobs to read, or a group does not answer.
     Unknown,
 }
 
 impl Dependents {
+    const NONE: Dependents = Dependents::Counted { jobs: 0, expired: 0 };
+
     pub(super) fn if_cancelled(self) -> String {
         let effect = "cancelled too, unless submitted with --if-failed run or only";
         match self {
-            Dependents::Counted(0) => "No other job depends on them.".to_owned(),
-            Dependents::Counted(jobs) => format!("{}: {effect}.", text::count(jobs, "dependent job")),
+            Dependents::Counted { jobs: 0, .. } => "No other job depends on them.".to_owned(),
+            Dependents::Counted { jobs, .. } => format!("{}: {effect}.", text::count(jobs, "dependent job")),
             Dependents::Unknown => format!("Dependent jobs could not be counted: they are {effect}."),
-        }
-    }
-
-    pub(super) fn if_retried(self) -> String {
-        match self {
-            Dependents::Counted(jobs) => format!("Up to {}: retried too.", text::count(jobs, "dependent job")),
-            Dependents::Unknown => "Dependent jobs could not be counted: they are retried too.".to_owned(),
         }
     }
 
     /// Names them in the reply to a cancellation, if there are any.
     pub(super) fn add_to(self, mut outcome: Outcome) -> Outcome {
-        if matches!(self, Dependents::Counted(1..)) && !outcome.text.is_empty() {
+        if matches!(self, Dependents::Counted { jobs: 1.., .. }) && !outcome.text.is_empty() {
             outcome.text += &format!("\n{}", self.if_cancelled());
         }
         outcome
     }
 }
 
+/// Counts those that the action concerns: blocked jobs if it ends their parents, and cancelled ones if it retries them.
 pub(super) async fn count(selection: &Selection, action: BulkAction, target: &Target) -> Dependents {
+    if !matches!(action, BulkAction::Cancel | BulkAction::Terminate | BulkAction::Retry) {
+        return Dependents::NONE;
+    }
     match tokio::time::timeout(COUNT_TIMEOUT, read_and_count(selection, action, target)).await {
-        Ok(Ok(jobs)) => Dependents::Counted(jobs),
+        Ok(Ok(dependents)) => dependents,
         Ok(Err(_)) | Err(_) => Dependents::Unknown,
     }
 }
 
-async fn read_and_count(selection: &Selection, action: BulkAction, target: &Target) -> Result<usize, Failure> {
+async fn read_and_count(selection: &Selection, action: BulkAction, target: &Target) -> Result<Dependents, Failure> {
     let client = target.client()?.interactive(|_| {});
     let is_retry = action == BulkAction::Retry;
     let mut parents = Vec::new();
-    for found in selection::look_up(&client, &selection.ids).await? {
+    for found in by_id::look_up(&client, &selection.ids).await? {
         if let Found::Job(job) = found
             && (is_retry || job.finished_at_ms.is_none())
         {
@@ -74,15 +83,24 @@ async fn read_and_count(selection: &Selection, action: BulkAction, target: &Targ
         }
     }
     if selection.is_by_id() && !is_retry && parents.iter().all(|job| job.dependents.is_empty()) {
-        return Ok(0);
+        return Ok(Dependents::NONE);
     }
     let state = if is_retry { JobState::Cancelled } else { JobState::Blocked };
-    let mut candidates = list(&client, &Query::default().in_states(&[state])).await?;
+    let mut query = Query::default().in_states(&[state]);
+    let now_ms = text::now_ms();
+    if is_retry && selection.is_by_id() {
+        // No job was cancelled by a parent before that parent existed. This spares reading most of a long history.
+        let Some(oldest_ms) = parents.iter().map(|job| job.submitted_at_ms).min() else { return Ok(Dependents::NONE) };
+        query = query.newer_than(Duration::from_millis(now_ms.saturating_sub(oldest_ms)) + CLOCK_SKEW_MAX);
+    }
+    let mut candidates = list(&client, &query).await?;
     candidates.retain(|job| !is_retry || !job.cancelled_by.is_empty());
     if !selection.is_by_id() && !candidates.is_empty() {
         parents = list(&client, &selection.query(action)?).await?;
     }
-    Ok(descendants(&parents, &candidates))
+    let found = descendants(&parents, &candidates);
+    let expired = found.iter().filter(|job| job.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms)).count();
+    Ok(Dependents::Counted { jobs: found.len(), expired })
 }
 
 async fn list(client: &Client, query: &Query) -> Result<Vec<Job>, Failure> {
@@ -105,7 +123,7 @@ async fn list(client: &Client, query: &Query) -> Result<Vec<Job>, Failure> {
     }
 }
 
-fn descendants(parents: &[Job], candidates: &[Job]) -> usize {
+fn descendants<'a>(parents: &[Job], candidates: &'a [Job]) -> Vec<&'a Job> {
     let mut children: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
     for job in candidates {
         for name in &job.waits_for {
@@ -113,12 +131,17 @@ fn descendants(parents: &[Job], candidates: &[Job]) -> usize {
         }
     }
     let mut seen = parents.iter().map(|job| job.id).collect_set();
-    let selected = seen.len();
+    let mut found = Vec::new();
     let mut open = Vec::from_iter(parents);
     while let Some(job) = open.pop() {
         for name in job.awaited_as() {
-            open.extend(children.remove(&*name).into_iter().flatten().filter(|child| seen.insert(child.id)));
+            for child in children.remove(&*name).unwrap_or_default() {
+                if seen.insert(child.id) {
+                    found.push(child);
+                    open.push(child);
+                }
+            }
         }
     }
-    seen.len() - selected
+    found
 }

@@ -12,10 +12,11 @@ use raftdeck_shared::{
 };
 use serde_json::{Value, json};
 
+use super::names;
 use crate::{
     caller::Caller,
     cluster::CALL_TIMEOUT,
-    commands::execute::Outcome,
+    commands::execute::{Context, Outcome},
     failure::Failure,
     progress::ProgressLine,
     text::{count_jobs, job_state, ms, values},
@@ -23,6 +24,8 @@ use crate::{
 
 /// A summary prints so many groups. `--json` has all.
 const GROUPS_SHOWN: usize = 100;
+
+pub(super) const EMPTY_VALUE: &str = "it is empty, which would select all jobs; expected a text";
 
 /// The states that one word stands for.
 type States = Vec<JobState>;
@@ -46,7 +49,7 @@ pub struct JobFilter {
     #[arg(long, value_name = "NAME", value_parser = not_empty)]
     pub batch: Option<String>,
     /// Only jobs whose error contains this text, ignoring case
-    #[arg(long, value_name = "TEXT", value_parser = not_empty)]
+    #[arg(long, value_name = "TEXT")]
     pub error: Option<String>,
     /// Only jobs whose payload contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = not_empty)]
@@ -61,7 +64,7 @@ pub struct JobFilter {
 
 /// An empty filter is refused: it may be a variable of a script that was never set.
 fn not_empty(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() { Err("it is empty, which would select all jobs; expected a text") } else { Ok(text.to_owned()) }
+    if text.is_empty() { Err(EMPTY_VALUE) } else { Ok(text.to_owned()) }
 }
 
 fn query(text: &str) -> Result<Query, String> {
@@ -70,6 +73,26 @@ fn query(text: &str) -> Result<Query, String> {
 }
 
 impl JobFilter {
+    /// Released scripts list jobs with an empty `--error`, so only a change refuses it.
+    pub(super) fn has_empty_error(&self) -> bool {
+        self.error.as_deref() == Some("")
+    }
+
+    /// Warns the reader of a list of what in this filter may be a mistake.
+    pub async fn warn_of_mistakes(&self, jobs_found: u64, context: &Context) {
+        if self.has_empty_error() {
+            context.out.warn("--error is empty, so it excludes no job");
+        }
+        // Looking up names takes further requests, which a list with rows does not wait for.
+        if jobs_found == 0
+            && let Ok(query) = self.request().conditions()
+        {
+            for warning in names::unknown_in(&query, context).await {
+                context.out.warn(&warning);
+            }
+        }
+    }
+
     /// The request for a list. It has a query only for what nodes of earlier releases cannot do.
     pub fn request(&self) -> ListRequest {
         let mut query =
@@ -123,10 +146,11 @@ pub fn describe_unavailable(reply: &ListReply) -> Option<String> {
 }
 
 /// Counts the jobs that match, and shows which errors they have.
-pub async fn summarize(client: &Client, request: ListRequest, caller: &Caller) -> Result<Outcome, Failure> {
-    let reply = search(client, ListRequest { summary: true, ..request }, caller).await?;
+pub async fn summarize(client: &Client, filter: &JobFilter, context: &Context) -> Result<Outcome, Failure> {
+    let reply = search(client, ListRequest { summary: true, ..filter.request() }, &context.out.caller).await?;
     let failed = describe_unavailable(&reply);
     let summary = reply.summary.unwrap_or_default();
+    filter.warn_of_mistakes(summary.jobs, context).await;
     Ok(Outcome { failed, ..Outcome::new(&summary_json(&summary), describe_summary(&summary)) })
 }
 

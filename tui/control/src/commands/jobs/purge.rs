@@ -9,12 +9,17 @@ use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::selection::{self, Found, Selection};
+use super::{
+    bulk::Bulk,
+    by_id::{self, Found},
+    selected::{JobsPlan, Scope, Selected},
+    selection::Selection,
+};
 use crate::{
     cluster::CALL_TIMEOUT,
     commands::{
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
-        preview::{Bound, BoundPreview, Preview},
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     failure::Failure,
     text::{count, job_state},
@@ -26,19 +31,55 @@ pub struct Purge {
     jobs: Selection,
 }
 
-impl Execute for Purge {
+impl Change for Purge {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let client = target.client_of_caller()?;
-        if self.jobs.is_by_id() {
-            return delete(&client, &self.jobs.ids).await;
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Purge, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let refusal = |found: &Found| match found.job() {
+            Some(job) if job.finished_at_ms.is_none() => Some(not_finished(&[job.id])),
+            _ => None,
+        };
+        let after = "they are gone on every node; the counts of their queues stay";
+        let (plan, mut preview) = selected.plan(&self.jobs, after, refusal)?;
+        preview.note = "Waiting and running jobs are not affected. This cannot be undone.".into();
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        match &plan.scope {
+            Scope::Ids(ids) => delete(&client, ids).await,
+            Scope::Matching(bulk) => self.all(bulk, &client, context).await,
         }
-        let request = self.jobs.request(BulkAction::Purge)?;
-        let sent = self.jobs.send(BulkAction::Purge, request, &client, &target.caller).await;
-        match (sent, self.plain_purge()) {
+    }
+}
+
+impl ForRows for Purge {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Purge, &chosen.objects)?;
+        Ok(Purge { jobs })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+impl Purge {
+    async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
+        let request = bulk.request(context);
+        // A plain purge cannot be limited to the counted jobs.
+        let plain = if request.as_of.is_empty() { self.plain_purge() } else { None };
+        match (bulk.send(request, client, context).await, plain) {
             (Ok((reply, text)), plain) => {
                 let mut json = match plain {
                     Some(plain) => {
@@ -59,24 +100,7 @@ impl Execute for Purge {
             (Err(error), _) => Err(error.into()),
         }
     }
-}
 
-impl BoundPreview for Purge {
-    fn is_guarded(&self) -> bool {
-        self.jobs.has_idle_filter()
-    }
-
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let (preview, jobs) = self
-            .jobs
-            .bind(BulkAction::Purge, "they are gone on every node; the counts of their queues stay", context)
-            .await?;
-        let note = "Waiting and running jobs are not affected.".into();
-        Ok(Bound::to(Preview { note, undo: "none".into(), ..preview }, Purge { jobs }))
-    }
-}
-
-impl Purge {
     /// The same purge as one operation, if the filter is simple enough. That gives no count, but it reads no record, which may be
     /// corrupt, and nodes of earlier releases have it.
     fn plain_purge(&self) -> Option<PurgeRequest> {
@@ -90,7 +114,7 @@ impl Purge {
         };
         let is_simple =
             states.len() <= 1 && request == ListRequest { states, queue, older_than_ms, ..Default::default() };
-        (is_simple && self.jobs.as_of.is_none()).then_some(purge)
+        is_simple.then_some(purge)
     }
 }
 
@@ -103,19 +127,22 @@ fn to_json(purge: &PurgeRequest, before_ms: u64, index: u64) -> Value {
     })
 }
 
+fn not_finished(ids: &[u64]) -> String {
+    format!("{} not finished: nothing to purge", by_id::name(ids))
+}
+
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     // The node takes a job that it does not have for a deleted one, so that a request can be repeated.
     let ids = Vec::from_iter(ids.iter().copied().collect_set());
-    let found = selection::look_up(client, &ids).await?;
+    let found = by_id::look_up(client, &ids).await?;
     let absent =
-        Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent)).map(|(id, _)| *id));
+        Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent(_))).map(|(id, _)| *id));
     let unfinished = client.call(DeleteRequest { ids: ids.clone(), session: None }, CALL_TIMEOUT).await?.unfinished;
-    let failed =
-        (!unfinished.is_empty()).then(|| format!("{} not finished: nothing to purge", selection::name(&unfinished)));
+    let failed = (!unfinished.is_empty()).then(|| not_finished(&unfinished));
     let purged = ids.len().saturating_sub(unfinished.len() + absent.len());
     let mut text = format!("purged {}", count(purged, "job"));
     if !absent.is_empty() {
-        text += &format!("; {} did not exist", selection::name(&absent));
+        text += &format!("; {} did not exist", by_id::name(&absent));
     }
     let json = json!({ "purged": purged, "unfinished": unfinished });
     Ok(Outcome { failed, ..Outcome::new(&json, text) })

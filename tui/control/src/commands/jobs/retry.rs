@@ -3,32 +3,37 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_jobs::{JobId, JobState, LeaseToken, RetryRefusal};
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError, Revived},
-    wire::{BulkRequest, JobState as WireState, ListRequest, RetryReply, RetryRequest},
+    wire::{BulkRequest, Job, JobState as WireState, RetryReply, RetryRequest},
 };
 use serde_json::json;
 
 use super::{
-    dependents,
-    selection::{self, Selection},
+    bulk::Bulk,
+    by_id, retry_effects,
+    selected::{JobsPlan, Scope, Selected},
+    selection::Selection,
 };
 use crate::{
-    cluster::{CALL_TIMEOUT, Target},
+    cluster::CALL_TIMEOUT,
     commands::{
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, roles},
-        preview::{Bound, BoundPreview, Preview},
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     failure::Failure,
     text::{count, format_duration, job_error, job_state},
 };
+
+const DEFAULT_RATE: u32 = 100;
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Retry {
     #[command(flatten)]
     jobs: Selection,
     /// With a filter, retry at most this many jobs per second
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_RATE, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
     /// Also retry dependent jobs that were cancelled by the failure; each waits for its parents again
     #[arg(long)]
@@ -38,41 +43,75 @@ pub struct Retry {
     force: bool,
 }
 
-impl Execute for Retry {
+impl Change for Retry {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let client = target.client_of_caller()?;
-        if self.jobs.is_by_id() {
-            return Ok(selection::each(&self.jobs.ids, async |id| self.one(&client, id).await).await);
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Retry, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let rate = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
+        let after = format!("available now, with their ids and history{rate}");
+        let (plan, mut preview) = selected.plan(&self.jobs, &after, |found| found.refusal(|job| self.refusal(job)))?;
+        preview.note = self.note().to_owned();
+        retry_effects::add_timing(&selected.jobs, &mut preview);
+        if self.dependents {
+            retry_effects::add_retried_dependents(selected.dependents, &mut preview);
+        } else {
+            retry_effects::add_abandoned_dependents(selected.dependents, &mut preview);
         }
-        self.all(&client, target).await
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        match &plan.scope {
+            Scope::Ids(ids) => Ok(by_id::each(ids, async |id| self.one(&client, id).await).await),
+            Scope::Matching(bulk) => self.all(bulk, &client, context).await,
+        }
     }
 }
 
-impl BoundPreview for Retry {
-    fn is_guarded(&self) -> bool {
-        self.jobs.has_idle_filter()
+impl ForRows for Retry {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Retry, &chosen.objects)?;
+        Ok(Retry { jobs, rate: DEFAULT_RATE, dependents: false, force: false })
     }
 
-    async fn bind(&self, context: &Context) -> Result<Bound<Self>, Failure> {
-        let rate = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
-        let after = format!("available now, with their ids and history{rate}");
-        let (preview, jobs) = self.jobs.bind(BulkAction::Retry, &after, context).await?;
-        let mut note = "Running and completed jobs stay as they are. A finished job waits again for its parents; a blocked one no longer does.".to_owned();
-        if self.dependents {
-            note = format!(
-                "{} {note}",
-                dependents::count(&jobs, BulkAction::Retry, &context.target()?).await.if_retried()
-            );
-        }
-        Ok(Bound::to(Preview { note, undo: "cancel (c)".into(), ..preview }, Retry { jobs, ..*self }))
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
     }
 }
 
 impl Retry {
+    fn note(&self) -> &'static str {
+        if self.force {
+            "They run whatever they depend on, and even if another job has their unique key."
+        } else if self.jobs.is_by_id() {
+            "A finished job waits again for its parents, and is refused if one has failed; a blocked one no longer waits."
+        } else {
+            "A finished job waits again for its parents, and is refused if one has failed."
+        }
+    }
+
+    fn refusal(&self, job: &Job) -> Option<String> {
+        // The job may have been retried before, without its dependents.
+        if self.dependents {
+            return None;
+        }
+        if job.state() == WireState::Completed {
+            let refusal = RetryRefusal::Finished { job: JobId(job.id), state: Some(JobState::Completed) };
+            return Some(format!("{refusal}: there is nothing to retry"));
+        }
+        job.token.map(|token| RetryRefusal::Running { job: JobId(job.id), token: LeaseToken(token) }.to_string())
+    }
+
     async fn call(&self, client: &Client, id: u64) -> Result<(RetryReply, Revived), ClientError> {
         let request = RetryRequest { id, force: self.force, ..Default::default() };
         if self.dependents {
@@ -109,11 +148,13 @@ impl Retry {
         Ok(Outcome::new(&json, text))
     }
 
-    async fn all(&self, client: &Client, target: &Target) -> Result<Outcome, Failure> {
+    async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let Retry { rate, force, dependents, .. } = *self;
-        let request = BulkRequest { rate, force, dependents, ..self.jobs.request(BulkAction::Retry)? };
-        self.tell_duration(&request, client, target).await;
-        let (reply, mut text) = self.jobs.send(BulkAction::Retry, request, client, &target.caller).await?;
+        let request = BulkRequest { rate, force, dependents, ..bulk.request(context) };
+        if let Some(count) = &bulk.count {
+            self.tell_duration(count.jobs, context);
+        }
+        let (reply, mut text) = bulk.send(request, client, context).await?;
         if dependents {
             text += &format!("; {} retried", count(reply.dependents.len(), "dependent job"));
         }
@@ -127,12 +168,13 @@ impl Retry {
     }
 
     /// Says how long the rate makes the retry take, if that is a second or more.
-    async fn tell_duration(&self, request: &BulkRequest, client: &Client, target: &Target) {
-        let counting = ListRequest { query: request.query.clone(), skip_unavailable: true, ..Default::default() };
-        let jobs = client.summarize(counting, CALL_TIMEOUT).await.map_or(0, |summary| summary.jobs);
+    fn tell_duration(&self, jobs: u64, context: &Context) {
         if let seconds @ 1.. = jobs / u64::from(self.rate) {
             let duration = format_duration(Duration::from_secs(seconds));
-            target.caller.tell(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));
+            context
+                .out
+                .caller
+                .tell(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));
         }
     }
 }

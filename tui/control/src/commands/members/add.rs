@@ -15,27 +15,26 @@ use raftdeck_shared::{
     cluster::{NodeEntry, check_name},
     ids::NodeId,
     plain::plain,
-    wire::{self, AddMemberRequest, MemberRole, MembersReply, Role},
+    wire::{
+        self, AddMemberRequest, MemberRole, MembersReply, Role, check_member_change_request::Change as MemberChange,
+    },
 };
 use serde_json::json;
-use tonic::Code;
 
-use super::{
-    drain,
-    retention::{self, MemberChange},
-};
+use super::{checks, drain};
 use crate::{
     cluster::{
-        CALL_TIMEOUT, Target, View, address,
+        CALL_TIMEOUT, Disruption, Target, View, address,
         members::{begin, name, role, until},
         one_node, placing,
         poll::Seen,
         ready,
     },
     commands::{
+        change::{Change, Statuses},
         cluster::{Cluster, Node},
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
     },
     failure::Failure,
     launch::{ClusterDirectory, Started, ports},
@@ -71,12 +70,33 @@ fn node_name(text: &str) -> Result<String, String> {
     check_name("node name", text).map(|()| text.to_owned())
 }
 
-impl Execute for Add {
+/// A node that the leader would add.
+#[derive(Clone, Debug)]
+pub struct Addition {
+    pub id: NodeId,
+    pub newcomer: Newcomer,
+    /// An earlier call has asked the leader already, so this one only waits.
+    pub is_begun: bool,
+    pub has_groups: bool,
+}
+
+#[derive(Clone, Debug)]
+pub enum Newcomer {
+    /// It runs in the directory of the cluster, or will.
+    Local,
+    Remote(Box<AddMemberRequest>),
+}
+
+impl Change for Add {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    type Facts = Addition;
+    type Plan = Addition;
+
+    async fn read(&self, context: &Context) -> Result<Addition, Failure> {
         let target = &context.target()?;
         if self.api.is_none() && target.directory.is_none() {
             return Err(Failure::Usage(NOT_LOCAL.into()));
@@ -84,28 +104,86 @@ impl Execute for Add {
         let client = target.client_of_caller()?;
         let members = client.members(CALL_TIMEOUT).await?;
         let view = View::gather(target).await;
-        let has_groups = !view.groups().is_empty();
+        let has_groups = view.health().has_several_groups();
         if has_groups && self.learner {
             return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
         }
-        if members.members.iter().all(|member| name(member) != self.node) {
-            retention::check(&client, MemberChange::Add, CALL_TIMEOUT).await?;
+        let learner_only = self.learner || has_groups;
+        let (id, newcomer, request) = match &target.directory {
+            Some(directory) if self.api.is_none() => {
+                let id = local_id(directory, &self.node, &members, &view)?;
+                // A node that the file lacks has no addresses yet.
+                (id, Newcomer::Local, directory.file.node(&self.node).map(|node| request_for(node, learner_only)))
+            }
+            Some(_) | None => {
+                let request =
+                    AddMemberRequest { learner_only, ..self.request_for_running_node(target, &members, &view).await? };
+                (NodeId(request.node), Newcomer::Remote(Box::new(request.clone())), Some(request))
+            }
+        };
+        if let Some(request) = &request {
+            check_role(&members, request)?;
+            if is_begun(&members, request) {
+                return Ok(Addition { id, newcomer, is_begun: true, has_groups });
+            }
         }
-        let own = match &target.directory {
-            Some(directory) if self.api.is_none() => Some(OwnNode::start(directory, self, &members, &view).await?),
-            _ => None,
+        if let Some(voters) = checks::member_change(&client, &view, &members, request.map(MemberChange::Add)).await? {
+            return Err(format!("{} cannot be added: the cluster has {voters}", self.node).into());
+        }
+        Ok(Addition { id, newcomer, is_begun: false, has_groups })
+    }
+
+    fn plan(&self, cluster: &Cluster, addition: &Addition) -> Result<(Addition, Preview), Failure> {
+        let mut preview =
+            Preview::new(format!("Add {} to the cluster?", self.node), cluster.quorum(), cluster.quorum());
+        if addition.has_groups {
+            preview.note = "It gets its share of the replicas from the other nodes.".into();
+        } else if self.learner {
+            preview.note = "It gets the log, but no vote.".into();
+        } else {
+            let after = cluster.health.after(&[Disruption::AddVoter(addition.id)]);
+            let needed = after.first().network.voters.current.len() / 2 + 1;
+            let mut named = cluster.clone();
+            named.nodes.push(Node {
+                id: Some(addition.id),
+                name: self.node.clone(),
+                api: String::new(),
+                takes_faults: None,
+                refusal: None,
+            });
+            preview.after = named.describe_quorum(&after);
+            preview.note = format!("It gets its vote when it has caught up; a quorum then needs {needed} voters.");
+        }
+        Ok((addition.clone(), preview))
+    }
+
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if self.api.is_none() && !cluster.is_local {
+            return Err(NOT_LOCAL.into());
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, addition: Addition, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let client = target.client_of_caller()?;
+        let has_groups = addition.has_groups;
+        let (request, own) = match addition.newcomer {
+            Newcomer::Remote(request) => (*request, None),
+            Newcomer::Local => {
+                let own = OwnNode::start(target.directory.as_ref().ok_or(NOT_LOCAL)?, self, addition.id).await?;
+                (request_for(&own.node, self.learner || has_groups), Some(own))
+            }
         };
-        let mut request = match &own {
-            Some(own) => own.request(self.learner),
-            None => self.request_for_running_node(target, &members, &view).await?,
-        };
-        request.learner_only |= has_groups;
         let start = Instant::now();
-        request_join(&client, &members, &request, self.within).await.inspect_err(|error| {
-            if let (Some(own), ClientError::Refused { .. } | ClientError::NotDone(_)) = (&own, error) {
+        if !addition.is_begun {
+            let add = async |left| client.add_member(request.clone(), left).await;
+            let begun = begin(&client, self.within, |members| is_begun(members, &request), add).await;
+            if let (Some(own), Err(ClientError::Refused { .. } | ClientError::NotDone(_))) = (&own, &begun) {
                 own.undo();
             }
-        })?;
+            begun?;
+        }
         let role = joined(&client, &request, own.as_ref(), self.within).await?;
         let AddMemberRequest { node: id, name, peer, api, .. } = request;
         let replicas = match has_groups {
@@ -125,40 +203,6 @@ impl Execute for Add {
             json["replicas"] = replicas.into();
         }
         Ok(Outcome::new(&json, text))
-    }
-}
-
-impl LivePreview for Add {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let known = cluster.node(&self.node).ok().and_then(|node| node.id);
-        // A learner may be added again: to get a vote.
-        if known.is_some_and(|id| cluster.network.voters.contains(id)) {
-            return Err(format!("{} is already a member", self.node).into());
-        }
-        if self.api.is_none() && !cluster.is_local {
-            return Err(NOT_LOCAL.into());
-        }
-        let next = cluster.nodes.iter().filter_map(|node| node.id).max().map_or(1, |id| id.0 + 1);
-        let id = known.unwrap_or(NodeId(next));
-        let after = if self.learner { cluster.network.clone() } else { cluster.network.with_member(id) };
-        let mut named = cluster.clone();
-        named.nodes.push(Node { id: Some(id), name: self.node.clone(), api: String::new(), takes_faults: None });
-        Ok(Preview {
-            note: match self.learner {
-                _ if !cluster.groups.is_empty() => "It gets its share of the replicas from the other nodes.".into(),
-                true => "It gets the log, but no vote.".into(),
-                false => {
-                    let needed = after.voters.current.len() / 2 + 1;
-                    format!("It gets its vote when it has caught up; a quorum then needs {needed} voters.")
-                }
-            },
-            undo: format!("remove {}", self.node),
-            ..Preview::new(
-                format!("Add {} to the cluster?", self.node),
-                cluster.describe(&cluster.network),
-                named.describe(&after),
-            )
-        })
     }
 }
 
@@ -219,19 +263,11 @@ struct OwnNode {
 
 impl OwnNode {
     /// Writes the node into the cluster file unless it is there, starts it unless it runs, and waits until it answers.
-    async fn start(
-        directory: &ClusterDirectory,
-        add: &Add,
-        members: &MembersReply,
-        view: &View,
-    ) -> Result<OwnNode, Failure> {
+    async fn start(directory: &ClusterDirectory, add: &Add, id: NodeId) -> Result<OwnNode, Failure> {
         let known = directory.file.node(&add.node);
-        if let Some(node) = known.filter(|n| !n.joins && members.members.iter().all(|m| m.node != n.id.0)) {
-            return Err(format!("{} was removed from the cluster: choose another name", node.name).into());
-        }
         let (directory, node) = match known {
             Some(node) => (directory.clone(), node.clone()),
-            None => add_to_file(directory, add, members, view)?,
+            None => add_to_file(directory, add, id)?,
         };
         let mut own = OwnNode { directory, node, is_new: known.is_none(), started: None };
         ready::adopt(&own.directory, &own.node).await;
@@ -247,11 +283,6 @@ impl OwnNode {
         Ok(started)
     }
 
-    fn request(&self, learner_only: bool) -> AddMemberRequest {
-        let wire::MemberAddress { node, name, peer, api, etcd, http, .. } = wire::MemberAddress::from(&self.node);
-        AddMemberRequest { node, name, peer, api, learner_only, etcd, http }
-    }
-
     /// Removes every trace of a new node that did not become a member.
     fn undo(&self) {
         let OwnNode { directory, node, .. } = self;
@@ -264,29 +295,52 @@ impl OwnNode {
     }
 }
 
-/// Writes a new node into the cluster file, with a free id and free ports.
+fn request_for(node: &NodeEntry, learner_only: bool) -> AddMemberRequest {
+    let wire::MemberAddress { node, name, peer, api, etcd, http, .. } = wire::MemberAddress::from(node);
+    AddMemberRequest { node, name, peer, api, learner_only, etcd, http }
+}
+
+/// Returns the id that a local node has in the cluster file, or else a free one. Refuses the name of a former member.
+fn local_id(directory: &ClusterDirectory, name: &str, members: &MembersReply, view: &View) -> Result<NodeId, Failure> {
+    let mut ids = Vec::from_iter(members.members.iter().map(|member| member.node));
+    if let Some(node) = directory.file.node(name) {
+        if !node.joins && !ids.contains(&node.id.0) {
+            return Err(format!("{} was removed from the cluster: choose another name", node.name).into());
+        }
+        return Ok(node.id);
+    }
+    if directory.was_used(name) {
+        let dir = directory.dir.join(name);
+        return Err(format!("{name} was a node of this cluster before ({}): choose another name", dir.display()).into());
+    }
+    if let Some(member) = members.members.iter().find(|member| member.name == name) {
+        return Err(format!("{name} is a member already, {}", role(member)).into());
+    }
+    ids.extend(directory.file.nodes.iter().map(|node| node.id.0));
+    // A removed node may still be in the placement table, and the others may still have its address.
+    ids.extend(view.draining());
+    let known = view.statuses().flat_map(|status| &status.known);
+    ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
+    let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
+    let next = 1 + ids.iter().max().copied().unwrap_or_default();
+    Ok(NodeId(own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next)))
+}
+
+/// Writes a new node into the cluster file, with free ports.
 fn add_to_file(
     directory: &ClusterDirectory,
     add: &Add,
-    members: &MembersReply,
-    view: &View,
+    planned: NodeId,
 ) -> Result<(ClusterDirectory, NodeEntry), String> {
-    let (name, zone) = (add.node.as_str(), add.zone.clone().unwrap_or_default());
-    if directory.was_used(name) {
-        let dir = directory.dir.join(name);
-        return Err(format!("{name} was a node of this cluster before ({}): choose another name", dir.display()));
-    }
+    let name = add.node.as_str();
+    let zone = add.zone.clone().unwrap_or_default();
     let (api, peer) = ports::free(1)?[0];
     let directory = directory.change(|file| {
-        let mut ids: Vec<u64> =
-            file.nodes.iter().map(|n| n.id.0).chain(members.members.iter().map(|m| m.node)).collect();
-        // A removed node may still be in the placement table, and the others may still have its address.
-        ids.extend(view.draining());
-        let known = view.statuses().flat_map(|status| &status.known);
-        ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
-        let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
-        let next = 1 + ids.iter().max().copied().unwrap_or_default();
-        let id = own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next);
+        // Another `add` may have taken the id since the plan.
+        let mut id = planned.0;
+        while file.nodes.iter().any(|node| node.id.0 == id) {
+            id += 1;
+        }
         let (etcd, http) = (ports::ETCD.next(&file.nodes), ports::HTTP.next(&file.nodes));
         file.nodes.push(NodeEntry {
             name: name.to_owned(),
@@ -306,35 +360,24 @@ fn is_unreached(member: &wire::Member) -> bool {
     member.role() == MemberRole::Learner && member.storage_id.is_empty()
 }
 
-/// Asks the leader to add the node, to correct its addresses, or to give a learner its vote, unless that has begun already.
-async fn request_join(
-    client: &Client,
-    members: &MembersReply,
-    request: &AddMemberRequest,
-    timeout: Duration,
-) -> Result<(), ClientError> {
-    let is_it = |member: &wire::Member| member.node == request.node;
-    let is_mistyped =
-        |member: &wire::Member| is_unreached(member) && (member.peer != request.peer || member.api != request.api);
-    let is_begun = |members: &MembersReply| {
-        members.members.iter().any(|m| {
-            is_it(m) && !is_mistyped(m) && (request.learner_only || m.promote || m.role() != MemberRole::Learner)
-        })
-    };
-    let message = match members.members.iter().find(|member| is_it(member)) {
+/// Whether the leader has the node with the requested addresses and role, or will give it that role by itself.
+fn is_begun(members: &MembersReply, request: &AddMemberRequest) -> bool {
+    let Some(member) = members.members.iter().find(|member| member.node == request.node) else { return false };
+    let is_mistyped = is_unreached(member) && (member.peer != request.peer || member.api != request.api);
+    !is_mistyped && (request.learner_only || member.promote || member.role() != MemberRole::Learner)
+}
+
+/// Refuses a member that is beyond the requested role, because there is nothing to wait for.
+fn check_role(members: &MembersReply, request: &AddMemberRequest) -> Result<(), Failure> {
+    match members.members.iter().find(|member| member.node == request.node) {
         Some(voter) if voter.role() != MemberRole::Learner => {
-            format!("{} is a member already, {}", name(voter), role(voter))
+            Err(format!("{} is a member already, {}", name(voter), role(voter)).into())
         }
         Some(learner) if learner.promote && request.learner_only => {
-            format!("{} is a learner that will get a vote: remove it first", name(learner))
+            Err(format!("{} is a learner that will get a vote: remove it first", name(learner)).into())
         }
-        Some(_) if is_begun(members) => return Ok(()),
-        Some(_) | None => {
-            let add = async |left| client.add_member(request.clone(), left).await;
-            return begin(client, timeout, is_begun, add).await;
-        }
-    };
-    Err(ClientError::Refused { code: Code::AlreadyExists, message })
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Waits until the node is a learner or a voter, as requested, and returns its role.
@@ -382,7 +425,7 @@ async fn joined(
 async fn filled(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
     let start = Instant::now();
     placing::until(target, 0, timeout, |view| {
-        let moves = view.groups().iter().filter(|group| group.moving.is_some()).count();
+        let moves = view.health().groups().iter().filter(|group| group.moving.is_some()).count();
         Ok(match drain::replicas(view, node) {
             replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {
                 Seen::Done(replicas)

@@ -3,19 +3,25 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use raftdeck_shared::{ids::NodeId, wire::place_request::Change};
+use raftdeck_shared::{ids::NodeId, wire::place_request::Change as Placing};
 use serde_json::json;
 
+use super::checks;
 use crate::{
-    cluster::{Target, View, groups::State, placing, poll::Seen},
+    cluster::{Target, View, placing, poll::Seen},
     commands::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
     },
     failure::Failure,
     text::{count, duration, ms},
 };
+
+const WITHIN_DEFAULT: &str = "10m";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Drain {
@@ -25,77 +31,96 @@ pub struct Drain {
     #[arg(long)]
     undo: bool,
     /// Give up waiting after this long
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = WITHIN_DEFAULT, value_parser = duration)]
     within: Duration,
 }
 
-impl Execute for Drain {
+/// A node that the leader would drain, or use again.
+#[derive(Clone, Debug)]
+pub struct CheckedNode {
+    id: NodeId,
+    name: String,
+    is_draining: bool,
+    replicas: usize,
+}
+
+impl Change for Drain {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Unused;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    type Facts = CheckedNode;
+    type Plan = CheckedNode;
+
+    async fn read(&self, context: &Context) -> Result<CheckedNode, Failure> {
         let target = &context.target()?;
-        let (start, view) = (Instant::now(), placing::gather(target).await?);
-        let (id, node) = placing::node(&view, &self.node)?;
-        if self.undo {
-            placing::change(target, Change::Undrain(id.0)).await?;
-        } else {
-            check_quorums(&view, id)?;
-            check_spare(&view, id)?;
-            empty(target, id, self.within).await?;
+        let view = placing::gather(target).await?;
+        let (id, name) = placing::node(&view, &self.node)?;
+        let change = if self.undo { Placing::Undrain(id.0) } else { Placing::Drain(id.0) };
+        let verdict = checks::placing(&target.client_of_caller()?, &view, change).await?;
+        if let Some(why) = verdict.no_spare {
+            return Err(why.into());
         }
-        let (moved, took_ms) = (if self.undo { 0 } else { replicas(&view, id) }, ms(start.elapsed()));
-        let text = match self.undo {
-            true => format!("{node} is used again; `raftdeck groups` shows the replicas that move to it"),
-            false => format!("{node} drained in {took_ms} ms: {} moved", count(moved, "replica")),
+        Ok(CheckedNode { id, name, is_draining: view.draining().contains(&id.0), replicas: replicas(&view, id) })
+    }
+
+    fn plan(&self, _: &Cluster, node: &CheckedNode) -> Result<(CheckedNode, Preview), Failure> {
+        let name = node.name.as_str();
+        let state = |is_draining| {
+            if is_draining { format!("{name} gets no replicas") } else { format!("{name} may hold replicas") }
         };
-        Ok(Outcome::new(&json!({ "node": node, "drained": !self.undo, "moved": moved, "took_ms": took_ms }), text))
+        let question = if self.undo { format!("Use {name} again?") } else { format!("Move all replicas off {name}?") };
+        let preview = Preview {
+            note: "Each new replica catches up before the old one leaves: jobs continue.".into(),
+            ..Preview::new(question, state(node.is_draining), state(!self.undo))
+        };
+        Ok((node.clone(), preview))
+    }
+
+    async fn apply(&self, node: CheckedNode, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let name = node.name;
+        let start = Instant::now();
+        let moved = if self.undo {
+            placing::change(target, Placing::Undrain(node.id.0)).await?;
+            0
+        } else {
+            empty(target, node.id, self.within).await?;
+            node.replicas
+        };
+        let took_ms = ms(start.elapsed());
+        let text = if self.undo {
+            format!("{name} is used again; `raftdeck groups` shows the replicas that move to it")
+        } else {
+            format!("{name} drained in {took_ms} ms: {} moved", count(moved, "replica"))
+        };
+        Ok(Outcome::new(&json!({ "node": name, "drained": !self.undo, "moved": moved, "took_ms": took_ms }), text))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: vec![&mut self.node], ..Adjustable::default() }
     }
 }
 
-impl LivePreview for Drain {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let node = &cluster.node(&self.node)?.name;
-        let (used, unused) = (format!("{node} may hold replicas"), format!("{node} gets no replicas"));
-        let (question, now, after, undo) = match self.undo {
-            true => (format!("Use {node} again?"), unused, used, format!("drain {node}")),
-            false => (format!("Move all replicas off {node}?"), used, unused, format!("drain {node} --undo")),
-        };
-        let note = "Each new replica catches up before the old one leaves: jobs continue.".into();
-        Ok(Preview { note, undo, ..Preview::new(question, now, after) })
+impl ForRows for Drain {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Drain { node: chosen.node()?, undo: chosen.are_held, within: duration(WITHIN_DEFAULT)? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.node], if self.undo { &["--undo"] } else { &[] })
     }
 }
 
 /// Counts the replicas that a node has or is getting.
 pub(super) fn replicas(view: &View, node: NodeId) -> usize {
-    view.groups().iter().filter(|group| group.uses(node)).count()
-}
-
-/// Fails if a group of the node cannot change its members.
-pub(super) fn check_quorums(view: &View, node: NodeId) -> Result<(), String> {
-    let stuck = view.groups().into_iter().find(|group| group.uses(node) && group.state >= State::NoQuorum);
-    stuck.map_or(Ok(()), |group| {
-        Err(format!("group {} has no quorum, so its replica on {} cannot move", group.id.0, view.name_of(node.0)))
-    })
-}
-
-/// Fails if the other nodes are too few for the replicas of the node.
-pub(super) fn check_spare(view: &View, node: NodeId) -> Result<(), String> {
-    let is_usable =
-        |id: &NodeId| *id != node && view.has_member(id.0) == Some(true) && !view.draining().contains(&id.0);
-    let left = view.network().up.into_iter().filter(is_usable).count();
-    let needed = view.groups().iter().find(|group| group.uses(node)).map_or(0, |group| group.replicas.len());
-    if left >= needed {
-        return Ok(());
-    }
-    let (name, left) = (view.name_of(node.0), count(left, "usable node"));
-    Err(format!("without {name}, {left} would remain, and each group needs {needed}; add a node first"))
+    view.health().groups().iter().filter(|group| group.uses(node)).count()
 }
 
 /// Drains a node, and waits until it has no replicas.
 pub(super) async fn empty(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
-    let index = placing::change(target, Change::Drain(node.0)).await?;
+    let index = placing::change(target, Placing::Drain(node.0)).await?;
     placing::until(target, index, timeout, |view| match (replicas(view, node), view.name_of(node.0)) {
         (0, _) => Ok(Seen::Done(())),
         (_, name) if !view.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),

@@ -4,7 +4,7 @@
 //! process is then stopped and it leaves the cluster file. Its data stays. With several groups, the node is drained first.
 //!
 //! Invariants:
-//! - nothing is begun that would leave the cluster without a quorum, unless forced;
+//! - the leader begins nothing that would leave the cluster without a quorum, unless forced;
 //! - a node is stopped only when it is removed: until then the others may need its vote;
 //! - the last voter cannot be removed.
 
@@ -15,33 +15,35 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     cluster::NodeEntry,
     ids::NodeId,
-    wire::{Member, MemberRole, MembersReply, place_request::Change},
+    wire::{
+        MemberRole, MembersReply, check_member_change_request::Change as MemberChange, place_request::Change as Placing,
+    },
 };
-use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
-use super::{
-    drain,
-    retention::{self, MemberChange},
-};
+use super::{checks, drain};
 use crate::{
     cluster::{
-        Target, View,
+        Disruption, View,
         members::{self, begin, find, name, until},
         placing,
         poll::Seen,
-        quorum::{Nodes, Voters},
         ready,
     },
     commands::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
     },
     failure::Failure,
     launch::{ClusterDirectory, Stopped},
     text::{count, duration, format_duration, ms},
 };
+
+const WITHIN_DEFAULT: &str = "30s";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Remove {
@@ -51,119 +53,198 @@ pub struct Remove {
     #[arg(long)]
     force: bool,
     /// Give up waiting after this long
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = WITHIN_DEFAULT, value_parser = duration)]
     within: Duration,
 }
 
-impl Execute for Remove {
+/// A node, and how it would leave.
+#[derive(Clone, Debug)]
+pub struct Removal {
+    pub id: NodeId,
+    pub name: String,
+    pub leads: bool,
+    pub departure: Departure,
+}
+
+/// What the leader's check has found.
+#[derive(Clone, Debug)]
+pub enum Departure {
+    /// An earlier call ended between the removal and the end of the process.
+    AlreadyRemoved,
+    KeepsQuorum,
+    /// The text describes the voters that would be left.
+    LosesQuorum(String),
+    /// Its replicas move to other nodes first.
+    AfterDrain,
+    /// It does not respond, and no node can take its replicas.
+    Unreplaced {
+        why: String,
+        replicas: usize,
+    },
+}
+
+impl Change for Remove {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+    type Facts = Removal;
+    type Plan = Removal;
+
+    async fn read(&self, context: &Context) -> Result<Removal, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
         let view = View::gather(target).await.reached()?;
-        let before = members::ask(&view, &client, &self.node, self.within).await?;
-        let own = target.directory.as_ref().and_then(|directory| Some((directory, directory.file.node(&self.node)?)));
-        let mut unreplaced = 0;
-        let (id, node, took_ms) = match (find(&before, &self.node), own) {
-            (Ok(member), _) => {
-                retention::check(&client, MemberChange::Remove(member.node), self.within).await?;
-                let start = Instant::now();
-                if !view.groups().is_empty() {
-                    unreplaced = self.drain(target, &view, NodeId(member.node)).await?;
-                } else if let Some(warning) = check(target, &before, member).await?.filter(|_| !self.force) {
-                    return Err(format!("{warning}; --force removes it anyway").into());
-                }
-                let drained = format!("it is drained, which `raftdeck drain {} --undo` takes back", self.node);
-                self.remove(&client, member, (!view.groups().is_empty()).then_some(&drained)).await?;
-                (member.node, name(member), ms(start.elapsed()))
+        let members = members::ask(&view, &client, &self.node, self.within).await?;
+        let member = match find(&members, &self.node) {
+            Ok(member) => member,
+            Err(why) => {
+                let node =
+                    target.directory.as_ref().and_then(|directory| directory.file.node(&self.node)).ok_or(why)?;
+                return Ok(Removal {
+                    id: node.id,
+                    name: node.name.clone(),
+                    leads: false,
+                    departure: Departure::AlreadyRemoved,
+                });
             }
-            // An earlier call ended between the removal and the end of the process.
-            (Err(_), Some((_, node))) => (node.id.0, node.name.clone(), 0),
-            (Err(why), None) => return Err(why.into()),
         };
-        let (pid, data) = match own.filter(|(_, node)| node.id.0 == id) {
-            Some((directory, node)) => (clean_up(directory, node).await?, Some(directory.dir.join(&node.name))),
-            None => (None, None),
+        let id = NodeId(member.node);
+        let departure = departure(&client, &view, &members, id).await?;
+        Ok(Removal { id, name: name(member), leads: id.0 == members.leader, departure })
+    }
+
+    fn plan(&self, cluster: &Cluster, removal: &Removal) -> Result<(Removal, Preview), Failure> {
+        let name = &removal.name;
+        let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
+        let mut preview =
+            Preview::new(format!("Remove {name} from the cluster?{stops}"), cluster.quorum(), cluster.quorum());
+        if !cluster.health.has_several_groups() {
+            preview.after = cluster.describe_quorum(&cluster.health.after(&[Disruption::RemoveVoter(removal.id)]));
+            preview.hits_leader = removal.leads;
+        }
+        preview.loses_quorum = matches!(removal.departure, Departure::LosesQuorum(_));
+        preview.note = match &removal.departure {
+            Departure::LosesQuorum(voters) if !self.force => {
+                return Err(format!("removing {name} would leave {voters}; --force removes it anyway").into());
+            }
+            Departure::Unreplaced { why, .. } if !self.force => {
+                return Err(format!("{why}, or use --force if it is lost for good").into());
+            }
+            Departure::AlreadyRemoved => "It is no longer a member, but the cluster file still lists it.".into(),
+            Departure::KeepsQuorum if removal.leads => {
+                format!("{name} is the leader: it hands over when its removal is committed.")
+            }
+            Departure::KeepsQuorum => "The remaining nodes keep their quorum: jobs continue.".into(),
+            Departure::LosesQuorum(_) => "The remaining nodes have no quorum: no job will be accepted.".into(),
+            Departure::AfterDrain => match cluster.group_names(|group| group.uses(removal.id)) {
+                Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
+                None => "It has no replicas.".into(),
+            },
+            Departure::Unreplaced { replicas, .. } => format!("{}.", lacking(*replicas)),
         };
+        Ok((removal.clone(), preview))
+    }
+
+    async fn apply(&self, removal: Removal, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let client = target.client_of_caller()?;
+        let Removal { id, name, leads, departure } = &removal;
+        let start = Instant::now();
+        match departure {
+            Departure::AlreadyRemoved => {}
+            Departure::KeepsQuorum | Departure::LosesQuorum(_) => self.remove(&client, &removal).await?,
+            Departure::AfterDrain => {
+                drain::empty(target, *id, self.within).await?;
+                self.remove(&client, &removal).await?;
+            }
+            Departure::Unreplaced { .. } => {
+                placing::change(target, Placing::Drain(id.0)).await?;
+                self.remove(&client, &removal).await?;
+            }
+        }
+        let took_ms = ms(start.elapsed());
+
+        let mut pid = None;
+        let mut data = None;
+        if let Some(directory) = &target.directory
+            && let Some(node) = directory.file.node(&self.node)
+            && node.id == *id
+        {
+            pid = clean_up(directory, node).await?;
+            data = Some(directory.dir.join(&node.name));
+        }
         let stopped = pid.map_or_else(String::new, |pid| format!("; pid {pid} stopped"));
         let kept = data.as_ref().map_or_else(String::new, |data| format!("; data kept in {}", data.display()));
-        let json = json!({
-            "node": node, "id": id, "led": id == before.leader, "took_ms": took_ms, "stopped": pid, "data": data,
-        });
-        let mut text = format!("{node} removed in {took_ms} ms{stopped}{kept}");
-        if unreplaced > 0 {
-            text += &format!("\n{} will lack a replica until you add a node", count(unreplaced, "group"));
+        let json = json!({ "node": name, "id": id.0, "led": leads, "took_ms": took_ms, "stopped": pid, "data": data });
+        let mut text = format!("{name} removed in {took_ms} ms{stopped}{kept}");
+        if let Departure::Unreplaced { replicas, .. } = departure {
+            text += &format!("\n{}", lacking(*replicas));
         }
         Ok(Outcome::new(&json, text))
     }
-}
 
-impl LivePreview for Remove {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (node, id) = (&self.node, cluster.id(&self.node)?);
-        if cluster.network.voters.all() == Nodes::from([id]) {
-            return Err(last_voter(node).into());
-        }
-        let after = cluster.worst_network(&[]).without_member(id);
-        let hits_leader = cluster.leader == Some(id);
-        let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
-        let preview = Preview {
-            note: match after.has_quorum() {
-                true if hits_leader => format!("{node} is the leader: it hands over when its removal is committed."),
-                true => "The remaining nodes keep their quorum: jobs continue.".into(),
-                false => "The remaining nodes have no quorum: no job will be accepted.".into(),
-            },
-            undo: "none: a name is not used twice; add a new node instead".into(),
-            loses_quorum: !after.has_quorum(),
-            hits_leader,
-            ..Preview::new(
-                format!("Remove {node} from the cluster?{stops}"),
-                cluster.describe(&cluster.network),
-                cluster.describe(&after),
-            )
-        };
-        if cluster.groups.is_empty() {
-            return Ok(preview);
-        }
-        let note = match crate::commands::group_effect::names(cluster, |group| group.uses(id)) {
-            Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
-            None => "It has no replicas.".into(),
-        };
-        Ok(Preview { after: preview.now.clone(), note, loses_quorum: false, hits_leader: false, ..preview })
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: vec![&mut self.node], force: Some(&mut self.force), ..Adjustable::default() }
     }
 }
 
-fn last_voter(node: &str) -> String {
-    format!("{node} is the last voter and cannot be removed")
+impl ForRows for Remove {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Remove { node: chosen.node()?, force: false, within: duration(WITHIN_DEFAULT)? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.node], &[])
+    }
+}
+
+/// Asks the leader how a member could leave. Fails if not even force would remove it.
+async fn departure(client: &Client, view: &View, members: &MembersReply, node: NodeId) -> Result<Departure, Failure> {
+    let no_quorum = checks::member_change(client, view, members, Some(MemberChange::Remove(node.0))).await?;
+    if let Some(voters) = no_quorum {
+        return Ok(Departure::LosesQuorum(voters));
+    }
+    if !view.health().has_several_groups() {
+        return Ok(Departure::KeepsQuorum);
+    }
+    let verdict = checks::placing(client, view, Placing::Drain(node.0)).await?;
+    match verdict.no_spare {
+        None => Ok(Departure::AfterDrain),
+        Some(why) if verdict.node_responds => Err(why.into()),
+        Some(why) => Ok(Departure::Unreplaced { why, replicas: drain::replicas(view, node) }),
+    }
+}
+
+fn lacking(replicas: usize) -> String {
+    format!("{} will lack a replica until you add a node", count(replicas, "group"))
 }
 
 impl Remove {
-    /// Moves the replicas off a node. Returns how many of them wait for a spare node.
-    async fn drain(&self, target: &Target, view: &View, node: NodeId) -> Result<usize, Failure> {
-        drain::check_quorums(view, node)?;
-        match drain::check_spare(view, node) {
-            Ok(()) => drain::empty(target, node, self.within).await.map(|()| 0),
-            Err(why) if view.network().up.contains(&node) => Err(why.into()),
-            Err(why) if !self.force => Err(format!("{why}, or use --force if it is lost for good").into()),
-            Err(_) => placing::change(target, Change::Drain(node.0)).await.map(|_| drain::replicas(view, node)),
-        }
-    }
-
     /// Asks the leader to remove a member, and waits until it has left.
-    async fn remove(&self, client: &Client, member: &Member, if_refused: Option<&str>) -> Result<(), Failure> {
-        let (id, name) = (member.node, name(member));
+    async fn remove(&self, client: &Client, removal: &Removal) -> Result<(), Failure> {
+        let id = removal.id.0;
+        let name = &removal.name;
+        let is_drained = matches!(removal.departure, Departure::AfterDrain | Departure::Unreplaced { .. });
+        let request = async |left| {
+            // For a drained node, `--force` accepts only that groups lack a replica.
+            if self.force && !is_drained {
+                client.force_remove_member(id, left).await
+            } else {
+                client.remove_member(id, left).await
+            }
+        };
         let unfinished = |why: &str| {
             let how = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
             format!("{name} is not removed yet: {why}; {how}")
         };
         let is_begun =
             |members: &MembersReply| members.members.iter().all(|m| m.node != id || m.role() == MemberRole::Outgoing);
-        match begin(client, self.within, is_begun, async |left| client.remove_member(id, left).await).await {
+        match begin(client, self.within, is_begun, request).await {
             Err(ClientError::Unknown(why)) => return Err(unfinished(&why).into()),
-            Err(error) if let Some(state) = if_refused => {
+            Err(error) if is_drained => {
+                let state = format!("it is drained, which `raftdeck drain {name} --undo` takes back");
                 return Err(format!("{name} is not removed: {error}; {state}").into());
             }
             begun => begun?,
@@ -176,26 +257,6 @@ impl Remove {
         })
         .await
     }
-}
-
-/// Warns if the rest would have no quorum.
-async fn check(target: &Target, members: &MembersReply, member: &Member) -> Result<Option<String>, Failure> {
-    if member.role() != MemberRole::Voter {
-        return Ok(None);
-    }
-    // The leader's own list is newer than what the nodes say.
-    let voters = members.members.iter().filter(|m| m.role() == MemberRole::Voter).map(|m| NodeId(m.node));
-    let mut network = Cluster::of(target, &View::gather(target).await).worst_network(&[]);
-    network.voters = Voters { current: voters.collect_set(), ..Voters::default() };
-    let damaged = members.members.iter().filter(|m| m.damaged).map(|m| NodeId(m.node));
-    let after = damaged.fold(network.without_member(NodeId(member.node)), |network, node| network.without(node));
-    if after.voters.all().is_empty() {
-        return Err(last_voter(&name(member)).into());
-    }
-    let best = after.best_of(&after.voters.all()).map(|node| after.share_of(node)).unwrap_or_default();
-    let (name, needed) = (name(member), best.needed());
-    let warning = || format!("removing {name} would leave {} of {} voters, {needed} are needed", best.have, best.of);
-    Ok((!best.is_majority()).then(warning))
 }
 
 /// Stops the process of a removed node, removes it from the cluster file, and returns its pid if it ran.

@@ -16,22 +16,29 @@ use serde_json::json;
 
 use crate::{
     cluster::{
-        Target, View,
+        Disruption, Target, View,
         groups::Group,
         poll::{self, Seen},
         quorum::{Nodes, is_frozen},
-        ready,
+        ready, reports,
     },
     commands::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Risk, Statuses},
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        group_effect,
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
     },
     failure::Failure,
     launch::{ClusterDirectory, binary},
     text::{count, duration, format_duration},
 };
+
+/// The smallest number of voters of which one can be spared.
+const VOTERS_WITH_SPARE: usize = 3;
+
+const WITHIN_DEFAULT: &str = "30s";
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Restart {
@@ -42,17 +49,30 @@ pub struct Restart {
     #[arg(long, conflicts_with = "node")]
     rolling: bool,
     /// With --rolling, wait at most this long until a node can be stopped safely
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration, conflicts_with = "node")]
+    #[arg(long, value_name = "DURATION", default_value = WITHIN_DEFAULT, value_parser = duration, conflicts_with = "node")]
     within: Duration,
 }
 
-impl Execute for Restart {
+#[derive(Debug)]
+pub enum Plan {
+    One(String),
+    Rolling {
+        /// The groups that have too few voters to serve during a restart, as the preview has warned.
+        pausing: Vec<GroupId>,
+    },
+}
+
+impl Change for Restart {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Start);
+    const STATUSES: Statuses = Statuses::Optional;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    fn asks(&self) -> bool {
-        self.rolling
+    type Facts = ();
+    type Plan = Plan;
+
+    fn risk(&self) -> Risk {
+        if self.rolling { Risk::Ordinary } else { Risk::Harmless }
     }
 
     /// The console restarts a single node only if that is down: a running one would be stopped without a question.
@@ -65,53 +85,94 @@ impl Execute for Restart {
         }
     }
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
+    async fn read(&self, context: &Context) -> Result<(), Failure> {
+        let target = context.target()?;
         let directory = target.local("restart")?;
-        let Some(name) = &self.node else { return rolling(target, directory, self.within).await };
-        let node = directory.node(name)?;
-        let needing = groups_that_need(target, directory, node).await;
-        let (name, pid) = (&node.name, restart(target, directory, node).await?);
-        let mut text = format!("{name} restarted (pid {pid})");
-        if needing > 0 {
-            text += &format!("\n{} had no quorum while {name} was down", count(needing, "group"));
+        if let Some(name) = &self.node {
+            directory.node(name)?;
         }
-        Ok(Outcome::new(&json!({ "node": name, "pid": pid }), text))
+        binary::find()?;
+        Ok(())
     }
-}
 
-impl LivePreview for Restart {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         if !cluster.is_local {
             return Err("this is not a local cluster: restart its nodes on their hosts".into());
         }
-        let Some(name) = &self.node else {
-            return Ok(Preview {
-                note: "Nodes that are down start first. A node stops only while no quorum needs it.".into(),
-                ..Preview::new(
-                    "Restart all nodes, one after the other?",
-                    cluster.describe(&cluster.network),
-                    "all nodes run as new processes",
-                )
-            });
-        };
-        let meanwhile = cluster.describe(&cluster.worst_network(&[]).without(cluster.id(name)?));
-        Ok(Preview {
-            note: format!("Meanwhile: {meanwhile}."),
-            ..Preview::new(
-                format!("Restart {name}?"),
-                cluster.describe(&cluster.network),
-                format!("{name} runs as a new process"),
-            )
-        })
+        let Some(name) = &self.node else { return Ok(plan_rolling(cluster, self.within)) };
+        let id = cluster.id(name)?;
+        let name = cluster.name(id);
+        let meanwhile = cluster.health.after(&[Disruption::Stop(id)]);
+        let mut preview =
+            Preview::new(format!("Restart {name}?"), cluster.quorum(), format!("{name} runs as a new process"));
+        preview.note = format!("Meanwhile: {}.", cluster.describe_quorum(&meanwhile));
+        if cluster.health.needs(id) {
+            preview.loses_quorum = true;
+            preview.warnings.extend(cluster.quorum_warning(&format!("stopping {name}"), &meanwhile));
+        }
+        Ok((Plan::One(name), preview))
     }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let directory = target.local("restart")?;
+        match plan {
+            Plan::One(name) => {
+                let pid = restart(target, directory, directory.node(&name)?).await?;
+                ready::connected(directory).await;
+                Ok(Outcome::new(&json!({ "node": name, "pid": pid }), format!("{name} restarted (pid {pid})")))
+            }
+            Plan::Rolling { pausing } => rolling(target, directory, &pausing, self.within).await,
+        }
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.node.iter_mut().collect(), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Restart {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Restart { node: Some(chosen.node()?), rolling: false, within: duration(WITHIN_DEFAULT)? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(self.node.as_slice(), &[])
+    }
+}
+
+/// The order is no part of the plan, because each restart changes which node can be spared.
+fn plan_rolling(cluster: &Cluster, timeout: Duration) -> (Plan, Preview) {
+    let health = &cluster.health;
+    let mut preview =
+        Preview::new("Restart all nodes, one after the other?", cluster.quorum(), "all nodes run as new processes");
+    preview.note = "Nodes that are down start first. A node stops only while no quorum needs it.".into();
+
+    let pauses = |group: &Group| (1..VOTERS_WITH_SPARE).contains(&group.replicas.len());
+    if let Some(groups) = cluster.group_names(pauses) {
+        let affected = if health.has_several_groups() { &groups } else { "the cluster" };
+        preview.note = "Nodes that are down start first.".into();
+        preview.loses_quorum = true;
+        preview.warnings.push(format!(
+            "with fewer than {VOTERS_WITH_SPARE} voters, each restart leaves {affected} without a quorum"
+        ));
+    }
+    // Starting a node may bring the missing vote. Otherwise, only time can.
+    let all_run = health.groups().iter().all(|group| group.network.down().is_empty());
+    if all_run && health.after(&[]).groups().iter().any(|group| !pauses(group) && !group.network.has_spare_vote()) {
+        preview.hints.push(format!(
+            "a quorum has no vote to spare: the restart fails if that lasts for {}",
+            format_duration(timeout)
+        ));
+    }
+    let pausing = health.groups().iter().filter(|group| pauses(group)).map(|group| group.id).collect();
+    (Plan::Rolling { pausing }, preview)
 }
 
 /// Whether a node answers, or is part of a quorum that needs it although only the other nodes reach it.
 fn is_in_use(cluster: &Cluster, name: &str) -> Result<bool, String> {
     let node = cluster.node(name)?;
-    let mut networks = cluster.groups.iter().map(|group| &group.network).chain([&cluster.network]);
-    Ok(node.check_reachable().is_ok() || node.id.is_some_and(|id| networks.any(|network| network.needs(id))))
+    Ok(node.check_reachable().is_ok() || node.id.is_some_and(|id| cluster.health.needs(id)))
 }
 
 /// Returns the new pid.
@@ -124,21 +185,16 @@ async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry
     Ok(started.process.pid)
 }
 
-/// Counts the groups whose quorum ends with the process of a node.
-async fn groups_that_need(target: &Target, directory: &ClusterDirectory, node: &NodeEntry) -> usize {
-    if directory.process(node).is_none() {
-        return 0;
-    }
-    let groups = View::gather(target).await.listing_groups().groups();
-    groups.iter().filter(|group| group.network.needs(node.id)).count()
-}
-
-async fn rolling(target: &Target, directory: &ClusterDirectory, timeout: Duration) -> Result<Outcome, Failure> {
-    binary::find()?;
+async fn rolling(
+    target: &Target,
+    directory: &ClusterDirectory,
+    pausing: &[GroupId],
+    timeout: Duration,
+) -> Result<Outcome, Failure> {
     join_all(directory.file.nodes.iter().map(|node| ready::adopt(directory, node))).await;
     let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
     let failed = loop {
-        let done = match next(target, directory, &restarted, timeout).await {
+        let done = match next(target, directory, &restarted, pausing, timeout).await {
             Ok(Some(node)) => {
                 let left =
                     directory.file.nodes.iter().filter(|other| other.id != node.id && !restarted.contains(&other.id));
@@ -167,6 +223,7 @@ async fn next<'a>(
     target: &Target,
     directory: &'a ClusterDirectory,
     restarted: &Nodes,
+    pausing: &[GroupId],
     timeout: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
     let own = || directory.file.nodes.iter();
@@ -174,23 +231,25 @@ async fn next<'a>(
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
         let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect_set();
-        let view = View::gather(target).await.listing_groups();
-        let groups: Vec<Readiness> = view.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
-        if groups.is_empty() && left.is_disjoint(&down) {
+        let view = View::gather(target).await;
+        let health = view.health();
+        let groups: Vec<Readiness> =
+            health.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
+        if view.statuses().next().is_none() && left.is_disjoint(&down) {
             return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
         }
         match next_restart(&left, restarted, &down, &groups) {
-            RestartStep::Restart(node)
-                if !down.contains(&node) && is_indispensable(&Cluster::of(target, &view), node) =>
-            {
-                Ok(Seen::NotYet(format!(
-                    "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
-                    view.name_of(node.0)
-                )))
-            }
+            // Followers that are ready reach their leader, but may not reach each other.
+            RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => Ok(Seen::NotYet(format!(
+                "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
+                view.name_of(node.0)
+            ))),
             RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
-            // The console has promised its user that no quorum ends.
+            RestartStep::Interrupt(obstacle) if pausing.contains(&obstacle.group) => {
+                Ok(Seen::Done(directory.file.by_id(obstacle.node)))
+            }
+            // The plan did not know of this pause, so the user of the console has not agreed to it.
             RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
                 Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&view, obstacle)).into())
             }
@@ -206,19 +265,12 @@ async fn next<'a>(
     .await
 }
 
-/// Followers that are ready reach their leader, but may not reach each other.
-fn is_indispensable(cluster: &Cluster, node: NodeId) -> bool {
-    let after = cluster.worst_network(&[]).without(node);
-    let mut own = cluster.groups.iter().filter(|group| group.network.voters.contains(node));
-    own.any(|group| !group_effect::network(group, &after).has_quorum())
-}
-
 /// `commits` keeps what each group had committed when it was first seen with a leader. A replica that has so much has caught up.
 fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
     let commit = group.leader.map(|_| *commits.entry(group.id).or_insert(group.commit));
     let ready = view.statuses().filter(|status| {
-        let (node, own) = (NodeId(status.node), status.groups.get(group.id.position()));
-        let follows = own.is_some_and(|own| {
+        let node = NodeId(status.node);
+        let follows = reports::replica(status, group.id).is_some_and(|own| {
             own.in_touch && own.term == group.term && commit.is_some_and(|commit| own.commit >= commit)
         });
         follows && !is_frozen(status) && !group.missing.contains(&node) && !group.network.resyncing.contains(&node)
@@ -245,7 +297,8 @@ fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -
 
 fn describe(view: &View, Obstacle { group, node, kind }: Obstacle) -> String {
     let name = view.name_of(node.0);
-    let group = if view.groups().len() > 1 { format!("group {}", group.0) } else { "the cluster".to_owned() };
+    let group =
+        if view.health().has_several_groups() { format!("group {}", group.0) } else { "the cluster".to_owned() };
     match kind {
         ObstacleKind::NoLeader => format!("{group} has no leader"),
         ObstacleKind::Behind => format!("{name} has not caught up with {group}"),

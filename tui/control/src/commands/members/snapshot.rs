@@ -6,9 +6,11 @@ use serde_json::json;
 use crate::{
     cluster::{InGroup, one_node},
     commands::{
-        cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        Adjustable,
+        change::{Change, Statuses},
+        cluster::{Cluster, Node},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
     },
     failure::Failure,
 };
@@ -21,17 +23,33 @@ pub struct Snapshot {
     group: InGroup,
 }
 
-impl Execute for Snapshot {
+impl Change for Snapshot {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &self.group.select(context.target()?).await?;
-        let cluster = Cluster::gather(target).await?;
+    type Facts = ();
+    type Plan = Node;
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        cluster.health.find_group(self.group.id())?;
         let node = cluster.node(&self.node)?;
         node.check_reachable()?;
-        let reply = one_node::snapshot(&target.credentials, &node.api, target.group).await;
+        let question = format!("Snapshot the state of {} and compact its log?", node.name);
+        let preview = Preview {
+            note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
+            ..Preview::new(question, cluster.quorum(), cluster.quorum())
+        };
+        Ok((node.clone(), preview))
+    }
+
+    async fn apply(&self, node: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = one_node::snapshot(&context.target()?.credentials, &node.api, Some(self.group.id())).await;
         let reply = reply.map_err(|status| format!("{}: {}", node.name, one_node::why(&status)))?;
         let (name, first) = (&node.name, reply.first);
         let text = match reply.cut {
@@ -41,16 +59,8 @@ impl Execute for Snapshot {
         };
         Ok(Outcome::new(&json!({ "node": name, "first": first, "cut": reply.cut }), text))
     }
-}
 
-impl LivePreview for Snapshot {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        cluster.node(&self.node)?;
-        let quorum = cluster.describe(&cluster.network);
-        Ok(Preview {
-            note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
-            undo: "none".into(),
-            ..Preview::new(format!("Snapshot the state of {} and compact its log?", self.node), quorum.clone(), quorum)
-        })
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
     }
 }

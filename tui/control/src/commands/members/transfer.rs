@@ -4,23 +4,20 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use raftdeck_shared::{
-    ids::GroupId,
-    wire::{LeaderMove, MemberRole, place_request::Change},
+    ids::{GroupId, NodeId},
+    wire::{LeaderMove, place_request},
 };
 use serde_json::json;
 
 use crate::{
-    cluster::{
-        CALL_TIMEOUT, InGroup, Target, View,
-        members::{self, find, name},
-        placing,
-        poll::Seen,
-        select,
-    },
+    cluster::{CALL_TIMEOUT, InGroup, Target, placing, poll::Seen},
     commands::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
         cluster::Cluster,
-        execute::{ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-        preview::{LivePreview, Preview},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
     },
     failure::Failure,
     text::ms,
@@ -39,88 +36,114 @@ pub struct Transfer {
     group: InGroup,
 }
 
-impl Execute for Transfer {
+#[derive(Debug)]
+pub struct Handover {
+    to: NodeId,
+    name: String,
+    /// The name of the present leader.
+    from: Option<String>,
+    /// The cluster has a placement table. After a plain transfer, the group would return to the leader that the table names.
+    changes_table: bool,
+}
+
+impl Change for Transfer {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Required;
     const RUNS: Runs = Runs::Uninterrupted;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = &context.target()?;
-        let view = View::gather(target).await.reached()?;
-        select::check(&view, self.group.id())?;
-        if !view.groups().is_empty() {
-            return place_leader(target, &view, self.group.id(), &self.node).await;
+    type Facts = ();
+    type Plan = Handover;
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let health = &cluster.health;
+        let group = health.find_group(self.group.id())?;
+        let to = cluster.id(&self.node)?;
+        let name = cluster.name(to);
+        let changes_table = health.has_several_groups();
+        let of_group = self.of_group(changes_table);
+        if group.leader == Some(to) {
+            return Err(format!("{name} is already the leader{of_group}").into());
         }
-        let client = target.client_of_caller()?;
-        let members = members::ask(&view, &client, &self.node, CALL_TIMEOUT).await?;
-        let member = find(&members, &self.node)?;
-        let node = name(member);
-        if member.node == members.leader {
-            return Err(format!("{node} is already the leader").into());
+        if !group.network.voters.current.contains(&to) {
+            return Err(format!("{name} is not a voter{of_group}: only a voter can lead").into());
         }
-        if member.role() != MemberRole::Voter {
-            return Err(format!("{node} is a {}: only a voter can lead", members::role(member)).into());
+        // The table is in the first group, so that has to commit too.
+        if !group.has_quorum() || !health.first().has_quorum() {
+            return Err(format!("{name} cannot lead: {}", cluster.quorum()).into());
         }
-        let from = members.members.iter().find(|m| m.node == members.leader).map(name);
+        // Without a fault, a node that runs and has no links may have just started. The leader then waits for it.
+        let may_be_connecting = health.is_up(to) && !health.has_faults() && !group.network.resyncing.contains(&to);
+        let is_unfit = !group.network.can_lead(to) && !may_be_connecting;
+        if is_unfit || (changes_table && group.missing.contains(&to)) {
+            return Err(format!("{name} cannot lead: its replica{of_group} is down, cut off or damaged").into());
+        }
+
+        let from = group.leader.map(|leader| cluster.name(leader));
+        let now = format!("{} leads", from.as_deref().unwrap_or("no node"));
+        let question = format!("Make {name} the leader{of_group}?");
+        let mut preview =
+            Preview { note: NOTE.into(), hits_leader: true, ..Preview::new(question, now, format!("{name} leads")) };
+        if changes_table {
+            // The leaders of other groups move as well, and no transfer brings them all back.
+            preview.after += ", if other groups can restore the balance";
+        } else if let Some(from) = &from {
+            preview = preview.with_undo(&["transfer", from]);
+        }
+        Ok((Handover { to, name, from, changes_table }, preview))
+    }
+
+    async fn apply(&self, handover: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let Handover { to, name, from, changes_table } = handover;
+        let target = context.target()?;
         let start = Instant::now();
-        let reply = client.transfer_leadership(member.node, CALL_TIMEOUT).await?;
-        let (term, took_ms) = (reply.term, ms(start.elapsed()));
-        let json = json!({ "node": node, "from": from, "term": term, "took_ms": took_ms });
-        Ok(Outcome::new(&json, format!("{node} is the leader in term {term} ({took_ms} ms)")))
+        let term = if changes_table {
+            place_leader(&target, self.group.id(), to, &name).await?
+        } else {
+            target.client_of_caller()?.transfer_leadership(to.0, CALL_TIMEOUT).await?.term
+        };
+        let took_ms = ms(start.elapsed());
+        let json = json!({ "node": name, "from": from, "term": term, "took_ms": took_ms });
+        let of_group = self.of_group(changes_table);
+        Ok(Outcome::new(&json, format!("{name} is the leader{of_group} in term {term} ({took_ms} ms)")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
     }
 }
 
-impl LivePreview for Transfer {
-    fn preview(&self, cluster: &Cluster) -> Result<Preview, Failure> {
-        let (node, id) = (&self.node, cluster.id(&self.node)?);
-        if let group @ 2.. = self.group.id().0 {
-            return Ok(Preview {
-                note: NOTE.into(),
-                undo: format!("transfer NODE --group {group}"),
-                ..Preview::new(
-                    format!("Make {node} the leader of group {group}?"),
-                    "the controller has chosen the leader",
-                    format!("{node} leads, if other groups can restore the balance"),
-                )
-            });
-        }
-        if cluster.leader == Some(id) {
-            return Err(format!("{node} is already the leader").into());
-        }
-        if !cluster.network.voters.contains(id) {
-            return Err(format!("{node} has no vote: only a voter can lead").into());
-        }
-        let quorum = cluster.describe(&cluster.network);
-        let group = if cluster.groups.is_empty() { "" } else { " --group 1" };
-        Ok(Preview {
-            note: NOTE.into(),
-            undo: cluster.leader.map_or_else(String::new, |leader| format!("transfer {}{group}", cluster.name(leader))),
-            hits_leader: true,
-            ..Preview::new(format!("Make {node} the leader?"), quorum.clone(), quorum)
-        })
+impl ForRows for Transfer {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Transfer { node: chosen.node()?, group: InGroup::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.node], &[])
     }
 }
 
-/// Changes the leader in the placement table. After a plain transfer, the group would return to the leader that the table names.
-async fn place_leader(target: &Target, view: &View, id: GroupId, wanted: &str) -> Result<Outcome, Failure> {
-    let ((to, node), group, start) = (placing::node(view, wanted)?, id.0, Instant::now());
-    let before = view.groups().swap_remove(id.position());
-    if before.leader == Some(to) {
-        return Err(format!("{node} is already the leader of group {group}").into());
+impl Transfer {
+    fn of_group(&self, has_several: bool) -> String {
+        if has_several { format!(" of group {}", self.group.id().0) } else { String::new() }
     }
-    if before.missing.contains(&to) {
-        return Err(format!("{node} cannot lead group {group}: its replica is down, cut off or damaged").into());
-    }
-    let index = placing::change(target, Change::Leader(LeaderMove { group, to: to.0 })).await?;
-    let term = placing::until(target, index, PLACEMENT_TIMEOUT, |view| match &view.groups()[id.position()] {
+}
+
+/// Changes the leader in the placement table, waits until the group has followed, and returns the new term.
+async fn place_leader(target: &Target, id: GroupId, to: NodeId, name: &str) -> Result<u64, Failure> {
+    let group = id.0;
+    let index = placing::change(target, place_request::Change::Leader(LeaderMove { group, to: to.0 })).await?;
+    placing::until(target, index, PLACEMENT_TIMEOUT, |view| match view.health().find_group(id)? {
         row if row.wanted_leader != Some(to) => Err(format!(
-            "the controller undid the transfer: with {node} leading group {group}, the leaders are not balanced"
+            "the controller undid the transfer: with {name} leading group {group}, the leaders are not balanced"
         )
         .into()),
         row if row.leader == Some(to) => Ok(Seen::Done(row.term)),
-        _ => Ok(Seen::NotYet(format!("{node} does not lead group {group} yet"))),
-    });
-    let (term, took_ms, from) = (term.await?, ms(start.elapsed()), before.leader.map(|old| view.name_of(old.0)));
-    let json = json!({ "node": node, "from": from, "term": term, "took_ms": took_ms });
-    Ok(Outcome::new(&json, format!("{node} is the leader of group {group} in term {term} ({took_ms} ms)")))
+        _ => Ok(Seen::NotYet(format!("{name} does not lead group {group} yet"))),
+    })
+    .await
 }

@@ -1,6 +1,7 @@
 //! Each story has its own users and queues. It prepares them without faults, so that it knows exactly which jobs exist.
 
 mod bulk;
+mod certificates;
 mod claims;
 mod pipeline;
 mod retention;
@@ -17,5 +18,6 @@ pub(super) async fn tell_all(client: Client) -> Result<(), Violation> {
     rights::tell(&client).await?;
     bulk::tell(&client).await?;
     pipeline::tell(&client).await?;
-    retention::tell(&client).await
+    retention::tell(&client).await?;
+    certificates::tell(&client).await
 }

@@ -54,7 +54,10 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let later = finish(client, &queues, KEEP_FEW + 1).await;
     let_delete(client).await;
     client.reached("differing-files").await;
-    expect(client, &later, &later, "a leader that lacks the newest settings deletes no job").await
+    expect(client, &later, &later, "a leader that lacks the newest settings deletes no job").await?;
+    client.runtime.with(World::heal).await;
+    client.runtime.sleep(REST_MS).await;
+    Ok(())
 }
 
 async fn edit(client: &Client, settings: &JobSettings, is_edited: impl Fn(NodeId) -> bool + Send + 'static) {

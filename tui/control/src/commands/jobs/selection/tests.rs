@@ -73,7 +73,7 @@ fn parser() -> clap::Command {
 fn selected(action: BulkAction, options: &[(String, &str)]) -> Option<Vec<u64>> {
     let given = parser().try_get_matches_from(options.iter().map(|(name, value)| format!("--{name}={value}"))).ok()?;
     let selection = Selection { filter: JobFilter::from_arg_matches(&given).unwrap(), ..Selection::default() };
-    let query = action.selection(selection.request(action).ok()?.query.parse().ok()?).ok()?;
+    let query = action.selection(selection.query(action).ok()?.to_string().parse().ok()?).ok()?;
     let matches =
         |job: &JobFields<'_>| query.matches_fields(job, NOW_MS) && query.matches_payload(job, job.key.as_bytes());
     Some(jobs().into_iter().filter(matches).map(|job| job.id).collect())
@@ -103,6 +103,26 @@ fn is_meant(name: &str, value: &str, job: &JobFields<'_>) -> bool {
                 .all(|word| row.contains(&word.trim_start_matches('!').to_lowercase()) != word.starts_with('!'))
         }
         _ => panic!("say here what --{name} means"),
+    }
+}
+
+#[test]
+fn marked_jobs_are_selected_if_and_only_if_the_action_applies_to_them() {
+    use BulkAction::*;
+    for action in [Purge, Cancel, Terminate, Retry, Suspend, Unsuspend] {
+        for filter in ["error:a", "state:finished queue:a", "!state:failed", "state:running", "state:run state:fail"] {
+            let marked: Query = filter.parse().unwrap();
+            let selection = Selection::of_objects(action, &[ObjectId::Jobs(marked.clone())]);
+            // The node parses the query, and applies the default state of the action to it.
+            let sent = selection.map(|selection| selection.query(action).unwrap().to_string());
+            let at_node = sent.map(|text| action.selection(text.parse().unwrap()).unwrap());
+            for job in jobs().into_iter().flat_map(|job| JobState::ALL.map(|state| JobFields { state, ..job })) {
+                let is_meant = marked.matches_fields(&job, NOW_MS) && action.states().contains(&job.state);
+                let is_selected = at_node.as_ref().is_ok_and(|query| query.matches_fields(&job, NOW_MS));
+                assert_eq!(is_selected, is_meant, "{action} {filter}: {job:?}");
+            }
+        }
+        assert!(Selection::of_objects(action, &[ObjectId::Jobs(Query::default())]).is_err());
     }
 }
 

@@ -1,0 +1,253 @@
+//! The table of a node's capacities, and the one rule that warns before any of them refuses.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raftdeck_jobs::{Holding, Jobs};
+use raftdeck_shared::wire::{Problem, ProblemCause, problem::Fix};
+use raftdeck_types::{ordered::Order as _, size};
+
+use crate::Kind;
+
+/// A warning begins at the first of these, and ends below the second.
+const WARNS_FROM_PERCENT: u64 = 80;
+const WARNS_UNTIL_PERCENT: u64 = 78;
+
+const MINUTE_MS: u64 = 60_000;
+const SAMPLE_MS: u64 = 30_000;
+
+/// Use grows steadily if it has in each of this many intervals in a row. The slowest counts, so that one large file is no trend.
+const INTERVALS: u64 = 3;
+const INTERVAL_MS: u64 = 10 * MINUTE_MS;
+const HORIZON_MINUTES: u64 = 240;
+
+/// Fast growth is seen in intervals of one sample, and is expected to go on for this long.
+const FAST_HORIZON_MINUTES: u64 = 10;
+
+/// The maximum of rows for the queues of a group, and for its users. The fullest are kept.
+const ROWS_MAX: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Resource {
+    Memory,
+    Disk,
+    KeyStore,
+    CeleryStore,
+    CeleryMemory,
+    ShareOfMemory,
+    ShareOfJobs,
+    WaitingJobs,
+    IdempotencyKeys,
+}
+
+impl Resource {
+    /// The name in the metrics, which ends with its unit.
+    pub fn name(self) -> &'static str {
+        match self {
+            Resource::Memory => "memory_bytes",
+            Resource::Disk => "disk_bytes",
+            Resource::KeyStore => "key_store_bytes",
+            Resource::CeleryStore => "celery_store_bytes",
+            Resource::CeleryMemory => "celery_memory_bytes",
+            Resource::ShareOfMemory => "share_bytes",
+            Resource::ShareOfJobs => "share_jobs",
+            Resource::WaitingJobs => "waiting_jobs",
+            Resource::IdempotencyKeys => "idempotency_keys",
+        }
+    }
+
+    fn kind(self) -> Kind {
+        match self {
+            Resource::Memory => Kind::Cause(ProblemCause::Memory),
+            Resource::Disk => Kind::DiskFilling,
+            _ => Kind::NearLimit,
+        }
+    }
+}
+
+/// What has a capacity. A field that does not apply is empty or 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Scope {
+    pub node: u64,
+    pub group: u64,
+    pub queue: String,
+    pub user: String,
+}
+
+/// A row of the table.
+#[derive(Clone, Debug)]
+pub struct Capacity {
+    pub resource: Resource,
+    pub scope: Scope,
+    pub used: u64,
+    pub limit: u64,
+    /// What holds the most of it.
+    pub holder: Option<String>,
+}
+
+impl Capacity {
+    pub fn new(resource: Resource, used: u64, limit: u64) -> Capacity {
+        Capacity { resource, scope: Scope::default(), used, limit, holder: None }
+    }
+
+    /// The rows of a group's jobs.
+    pub fn of_jobs(jobs: &Jobs) -> Vec<Capacity> {
+        let of_queues = jobs.limited_queues().filter_map(|(queue, limits)| {
+            let row = Capacity::new(Resource::WaitingJobs, jobs.queue_counts(queue).waiting(), limits.waiting?.into());
+            Some(Capacity { scope: Scope { queue: queue.to_owned(), ..Scope::default() }, ..row })
+        });
+        let mut of_users = Vec::new();
+        for user in jobs.holders() {
+            let share = jobs.share(user);
+            let usage = jobs.usage(user);
+            let (keys, keys_max) = jobs.idempotency_keys(Some(user));
+            let rows = [
+                share.memory_bytes.map(|limit| Capacity::new(Resource::ShareOfMemory, usage.bytes(), limit)),
+                share.jobs.map(|limit| Capacity::new(Resource::ShareOfJobs, usage.of(Holding::Jobs).count, limit)),
+                (keys > 0).then(|| Capacity::new(Resource::IdempotencyKeys, keys, keys_max)),
+            ];
+            let scope = || Scope { user: user.to_string(), ..Scope::default() };
+            of_users.extend(rows.into_iter().flatten().map(|row| Capacity { scope: scope(), ..row }));
+        }
+        let (keys, keys_max) = jobs.idempotency_keys(None);
+        let of_group = Capacity::new(Resource::IdempotencyKeys, keys, keys_max);
+        [vec![of_group], fullest(of_queues.collect()), fullest(of_users)].concat()
+    }
+
+    fn percent(&self) -> u64 {
+        self.used.saturating_mul(100) / self.limit.max(1)
+    }
+
+    fn room(&self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+
+    /// Whether another problem says that requests are refused: `low_disk`, `limit_reached` or `queue_full`.
+    fn is_reported_as_full(&self) -> bool {
+        self.room() == 0 && matches!(self.resource, Resource::Disk | Resource::KeyStore | Resource::WaitingJobs)
+    }
+
+    fn describe(&self) -> String {
+        let count = format!("{} of {}", self.used, self.limit);
+        let bytes = format!("{} of {}", size::format(self.used), size::format(self.limit));
+        match self.resource {
+            Resource::Memory => format!("jobs and keys take {bytes} of memory"),
+            Resource::Disk => format!("its data takes {bytes} that the disk has room for"),
+            Resource::KeyStore => format!("the key store holds {bytes} (store_mb)"),
+            Resource::CeleryStore => format!("Celery's results take {bytes} in the key store (celery_percent)"),
+            Resource::CeleryMemory => format!("Celery's results take {bytes} of memory (celery_percent)"),
+            Resource::ShareOfMemory => format!("holds {bytes} of its share of memory"),
+            Resource::ShareOfJobs => format!("has {count} unfinished jobs of its share"),
+            Resource::WaitingJobs => format!("has {count} jobs that may wait"),
+            Resource::IdempotencyKeys => format!("keeps {count} idempotency keys"),
+        }
+    }
+
+    fn problem(&self, minutes_left: Option<u64>) -> Problem {
+        let outlook = match minutes_left {
+            _ if self.room() == 0 => "the limit is reached".to_owned(),
+            None => "not growing".to_owned(),
+            Some(minutes @ ..=HORIZON_MINUTES) => format!("full in about {} min", minutes.max(1)),
+            Some(minutes) => format!("full in about {} h", minutes / 60),
+        };
+        let holder = self.holder.as_ref().map(|holder| format!("; {holder}")).unwrap_or_default();
+        let Scope { node, group, queue, user } = self.scope.clone();
+        let place = if group > 0 { format!(" in group {group}") } else { String::new() };
+        let problem = self.resource.kind().problem(node, format!("{}{place}, {outlook}{holder}", self.describe()));
+        let mut problem = Problem { group, queue, user, resource: self.resource.name().to_owned(), ..problem };
+        if self.resource == Resource::WaitingJobs {
+            problem.fix = Fix::RaiseWaiting.into();
+            problem.fix_jobs = u32::try_from(2 * self.limit).unwrap_or(u32::MAX);
+        }
+        problem
+    }
+}
+
+fn fullest(mut rows: Vec<Capacity>) -> Vec<Capacity> {
+    rows.order_by_key(|row| std::cmp::Reverse(row.percent()));
+    rows.truncate(ROWS_MAX);
+    rows
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at_ms: u64,
+    room: u64,
+}
+
+#[derive(Debug, Default)]
+struct History {
+    /// The oldest first.
+    samples: VecDeque<Sample>,
+    has_warned: bool,
+}
+
+impl History {
+    fn add(&mut self, now: Sample) {
+        if self.samples.back().is_none_or(|last| now.at_ms - last.at_ms >= SAMPLE_MS) {
+            self.samples.push_back(now);
+        }
+        while self.samples.get(1).is_some_and(|second| now.at_ms - second.at_ms >= (INTERVALS + 1) * INTERVAL_MS) {
+            self.samples.pop_front();
+        }
+    }
+
+    fn before(&self, now: Sample, ms: u64) -> Option<Sample> {
+        self.samples.iter().rfind(|sample| now.at_ms.saturating_sub(sample.at_ms) >= ms).copied()
+    }
+
+    /// When the room is used up, if it has shrunk steadily.
+    fn steady_minutes_left(&self, now: Sample, interval_ms: u64) -> Option<u64> {
+        let mut slowest = 0;
+        let mut to = now;
+        for _ in 0..INTERVALS {
+            let from = self.before(to, interval_ms)?;
+            slowest = slowest.max(minutes_left(now.room, from, to)?);
+            to = from;
+        }
+        Some(slowest)
+    }
+
+    /// The same at the latest pace.
+    fn minutes_left(&self, now: Sample) -> Option<u64> {
+        let at_pace_of = |ms| minutes_left(now.room, self.before(now, ms).or(self.samples.front().copied())?, now);
+        at_pace_of(MINUTE_MS).or_else(|| at_pace_of(INTERVAL_MS))
+    }
+}
+
+fn minutes_left(room: u64, from: Sample, to: Sample) -> Option<u64> {
+    let taken = from.room.saturating_sub(to.room);
+    let ms = (u128::from(room) * u128::from(to.at_ms - from.at_ms)).checked_div(taken.into())?;
+    u64::try_from(ms / u128::from(MINUTE_MS)).ok()
+}
+
+/// How each capacity has developed.
+#[derive(Debug, Default)]
+pub struct Forecast(BTreeMap<(Resource, Scope), History>);
+
+impl Forecast {
+    /// Takes the whole table. `uptime_ms` never falls.
+    pub fn problems(&mut self, table: &[Capacity], uptime_ms: u64) -> Vec<Problem> {
+        let mut before = std::mem::take(&mut self.0);
+        let mut problems = Vec::new();
+        for row in table {
+            let key = (row.resource, row.scope.clone());
+            let mut history = before.remove(&key).unwrap_or_default();
+            let now = Sample { at_ms: uptime_ms, room: row.room() };
+            history.add(now);
+            let fills_within = |interval_ms, horizon: u64| {
+                let horizon = if history.has_warned { 2 * horizon } else { horizon };
+                history.steady_minutes_left(now, interval_ms).is_some_and(|minutes| minutes < horizon)
+            };
+            // The history of the keys grows steadily, but is compacted before the store is full.
+            let fills_soon = row.resource != Resource::KeyStore
+                && (fills_within(INTERVAL_MS, HORIZON_MINUTES) || fills_within(SAMPLE_MS, FAST_HORIZON_MINUTES));
+            let is_high = row.percent() >= if history.has_warned { WARNS_UNTIL_PERCENT } else { WARNS_FROM_PERCENT };
+            history.has_warned = is_high || fills_soon;
+            if history.has_warned && !row.is_reported_as_full() {
+                problems.push(row.problem(history.minutes_left(now)));
+            }
+            self.0.insert(key, history);
+        }
+        problems
+    }
+}

@@ -1,0 +1,223 @@
+//! The rules about the tokens and certificates that clients present to a node. One that nobody uses raises nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_shared::wire::{Problem, ProblemChange};
+
+use crate::Kind;
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const WARNS_BEFORE_MS: u64 = 7 * 24 * HOUR_MS;
+
+/// A token for a day or less is meant to end, as that of a guest is. It warns only in its last hours.
+const DAY_MS: u64 = 24 * HOUR_MS;
+const DAY_TOKEN_WARNS_BEFORE_MS: u64 = 6 * HOUR_MS;
+
+/// Calls keep coming if there were this many, each at least this long after the one before.
+const CALLS_MIN: u32 = 3;
+const APART_MS: u64 = 5_000;
+
+/// A daily program still counts as using its credential. Refusals, which are critical, end sooner.
+const USE_PAUSE_MS_MAX: u64 = 26 * HOUR_MS;
+const REFUSAL_PAUSE_MS_MAX: u64 = 15 * MINUTE_MS;
+
+const USERS_MAX: usize = 2_000;
+const CREDENTIALS_PER_USER_MAX: usize = 8;
+const REPORTED_MAX: usize = 25;
+
+/// The credentials of one user differ in their expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Credential {
+    pub expires_ms: u64,
+    /// The hash of a token, or `None` for a certificate.
+    pub token: Option<[u8; 32]>,
+}
+
+impl Credential {
+    fn name(self) -> &'static str {
+        if self.token.is_some() { "token" } else { "certificate" }
+    }
+}
+
+/// Calls that come at any pace.
+#[derive(Clone, Copy, Debug)]
+struct Calls {
+    first_ms: u64,
+    last_ms: u64,
+    count: u32,
+    counted_ms: u64,
+    /// A long pause fades from this with each shorter one.
+    pause_ms: u64,
+}
+
+impl Calls {
+    fn new(now_ms: u64) -> Calls {
+        Calls { first_ms: now_ms, last_ms: now_ms, count: 1, counted_ms: now_ms, pause_ms: 0 }
+    }
+
+    fn add(&mut self, now_ms: u64) {
+        self.last_ms = now_ms;
+        let pause_ms = now_ms.saturating_sub(self.counted_ms);
+        if pause_ms >= APART_MS {
+            self.count = self.count.saturating_add(1);
+            self.counted_ms = now_ms;
+            self.pause_ms = pause_ms.max(self.pause_ms / 2);
+        }
+    }
+
+    fn go_on_at(&self, at_ms: u64) -> bool {
+        self.count >= CALLS_MIN && at_ms.saturating_sub(self.last_ms) < self.pause_ms.saturating_mul(3)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Use {
+    calls: Calls,
+    refused_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct User {
+    uses: BTreeMap<Credential, Use>,
+    refusals: Option<(Calls, &'static str)>,
+    /// A problem from before the restart of this node.
+    inherited: Option<Problem>,
+}
+
+#[derive(Debug, Default)]
+pub struct Credentials(BTreeMap<String, User>);
+
+impl Credentials {
+    pub fn accepted(&mut self, user: &str, credential: Credential, now_ms: u64) {
+        let Some(user) = self.user(user) else { return };
+        let used = user.uses.entry(credential).or_insert(Use { calls: Calls::new(now_ms), refused_ms: None });
+        used.calls.add(now_ms);
+        used.refused_ms = None;
+        user.inherited = None;
+        if user.uses.len() > CREDENTIALS_PER_USER_MAX
+            && let Some((&idle, _)) = user.uses.iter().min_by_key(|(_, used)| used.calls.last_ms)
+        {
+            user.uses.remove(&idle);
+        }
+    }
+
+    /// Takes only the users that the cluster knows, because the caller has proven nothing.
+    pub fn refused(&mut self, user: &str, token: Option<[u8; 32]>, why: &'static str, now_ms: u64) {
+        let Some(user) = self.user(user) else { return };
+        for (_, used) in user.uses.iter_mut().filter(|(credential, _)| token.is_some() && credential.token == token) {
+            used.refused_ms.get_or_insert(now_ms);
+        }
+        let mut calls = user.refusals.map_or(Calls::new(now_ms), |(calls, _)| calls);
+        calls.add(now_ms);
+        user.refusals = Some((calls, why));
+    }
+
+    /// Takes a record of an earlier run. They must come in their order.
+    pub fn restore(&mut self, change: &ProblemChange) {
+        if let Some(problem) = change.problem.as_ref().filter(|problem| Kind::of(problem) == Kind::CredentialRefused)
+            && let Some(user) = self.user(&problem.user)
+        {
+            user.inherited = (!change.ended).then(|| problem.clone());
+        }
+    }
+
+    /// Forgets what is over, and returns at most one problem for each user. `locked_out` has the users whose last certificate has expired.
+    pub fn problems(&mut self, locked_out: &BTreeSet<String>, now_ms: u64) -> Vec<Problem> {
+        self.0.retain(|_, user| {
+            user.inherited.take_if(|problem| now_ms.abs_diff(problem.since_ms) >= USE_PAUSE_MS_MAX);
+            user.uses.retain(|_, used| now_ms.abs_diff(used.calls.last_ms) < USE_PAUSE_MS_MAX);
+            user.refusals.take_if(|(calls, _)| {
+                now_ms.abs_diff(calls.last_ms) >= REFUSAL_PAUSE_MS_MAX
+                    || (calls.count >= CALLS_MIN && !calls.go_on_at(now_ms))
+            });
+            !user.uses.is_empty() || user.refusals.is_some() || user.inherited.is_some()
+        });
+        let mut refused = Vec::new();
+        let mut expiring = Vec::new();
+        for (name, user) in &self.0 {
+            let of_user = |problem| Problem { user: name.clone(), ..problem };
+            match user.refused(now_ms).or_else(|| user.lapsed(locked_out.contains(name), now_ms)) {
+                Some(problem) => refused.push(of_user(problem)),
+                None => expiring.extend(user.expiring(now_ms).map(of_user)),
+            }
+        }
+        refused.into_iter().chain(expiring).take(REPORTED_MAX).collect()
+    }
+
+    fn user(&mut self, name: &str) -> Option<&mut User> {
+        if !self.0.contains_key(name) && self.0.len() < USERS_MAX {
+            self.0.insert(name.to_owned(), User::default());
+        }
+        self.0.get_mut(name)
+    }
+}
+
+impl User {
+    fn refused(&self, now_ms: u64) -> Option<Problem> {
+        let (calls, why) = self.refusals.filter(|(calls, _)| calls.go_on_at(now_ms))?;
+        let problem = Kind::CredentialRefused.problem(0, format!("requests are refused: {why}"));
+        Some(Problem { since_ms: calls.first_ms, last_ms: calls.last_ms, ..problem })
+    }
+
+    /// A program may end at its first refusal, and a library does not even present a certificate that has expired.
+    fn lapsed(&self, is_locked_out: bool, now_ms: u64) -> Option<Problem> {
+        if is_locked_out && self.inherited.is_some() {
+            return self.inherited.clone();
+        }
+        self.uses.iter().find_map(|(credential, used)| {
+            // A token that was never refused may have been replaced at another node.
+            let end_ms = if credential.token.is_some() {
+                used.refused_ms?.min(credential.expires_ms)
+            } else {
+                credential.expires_ms
+            };
+            let is_recent = now_ms.saturating_sub(end_ms.max(used.calls.last_ms)) < REFUSAL_PAUSE_MS_MAX;
+            if end_ms > now_ms
+                || !(is_recent || is_locked_out)
+                || !used.calls.go_on_at(end_ms)
+                || self.is_replaced(used)
+            {
+                return None;
+            }
+            let how = if end_ms == credential.expires_ms { "has expired" } else { "was revoked" };
+            let problem = Kind::CredentialRefused.problem(0, format!("its {} {how} while in use", credential.name()));
+            Some(Problem { since_ms: end_ms, critical: Some(is_locked_out), ..problem })
+        })
+    }
+
+    /// Whether another credential was presented after the last call with this one.
+    fn is_replaced(&self, used: &Use) -> bool {
+        self.uses.values().any(|other| other.calls.last_ms > used.calls.last_ms)
+    }
+
+    fn expiring(&self, now_ms: u64) -> Option<Problem> {
+        // A program whose calls come in bursts must not end and begin the warning with each of them.
+        let is_in_use = |used: &Use| {
+            used.calls.go_on_at(now_ms)
+                || (!self.is_replaced(used) && used.calls.go_on_at(now_ms.saturating_sub(2 * MINUTE_MS)))
+        };
+        let mut valid =
+            self.uses.iter().filter(|(credential, used)| credential.expires_ms > now_ms && used.refused_ms.is_none());
+        let (credential, used) = valid.find(|(_, used)| is_in_use(used))?;
+        // A short-lived credential that has taken over from another one in time is renewed by a program.
+        let lifetime_ms = credential.expires_ms.saturating_sub(used.calls.first_ms);
+        let is_short_lived = lifetime_ms < WARNS_BEFORE_MS;
+        let has_taken_over = self.uses.range(..credential).any(|(earlier, before)| {
+            before.calls.first_ms < used.calls.first_ms
+                && before.calls.go_on_at(used.calls.first_ms)
+                && used.calls.first_ms <= earlier.expires_ms
+        });
+        let left_ms = credential.expires_ms - now_ms;
+        let is_day_token = credential.token.is_some() && lifetime_ms <= DAY_MS;
+        let warns_before_ms = if is_day_token { DAY_TOKEN_WARNS_BEFORE_MS } else { WARNS_BEFORE_MS };
+        if left_ms > warns_before_ms || (is_short_lived && has_taken_over) {
+            return None;
+        }
+        let kind = if credential.token.is_some() { Kind::TokenExpires } else { Kind::CertificateExpires };
+        Some(kind.problem(
+            0,
+            format!("its {} expires within {} h, and is in use", credential.name(), left_ms.div_ceil(HOUR_MS)),
+        ))
+    }
+}

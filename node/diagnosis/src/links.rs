@@ -1,0 +1,39 @@
+//! What the statuses of nodes say about the links between them.
+
+use std::collections::BTreeSet;
+
+use raftdeck_shared::{
+    faults::{self, WHOLE_PPM},
+    ids::NodeId,
+    wire::{LinkState, NodeStatus, fault_spec::Fault},
+};
+use raftdeck_types::ordered::Collect as _;
+
+pub fn active_faults(status: &NodeStatus) -> impl Iterator<Item = &Fault> {
+    status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref())
+}
+
+/// The peers that a node cannot send to. Its faults count too: the console learns of a cut before the next status has the state of
+/// the link, and a link that loses everything stays connected.
+pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
+    let injected = active_faults(status).filter_map(|fault| match fault {
+        Fault::Cut(_) | Fault::OneWayCut(_) => faults::peer(fault),
+        Fault::Link(link) if link.loss_ppm >= WHOLE_PPM => Some(link.peer),
+        _ => None,
+    });
+    let reported = status.peers.iter().filter(|peer| matches!(peer.link(), LinkState::Down | LinkState::Cut));
+    reported.map(|peer| peer.node).chain(injected).map(NodeId)
+}
+
+/// Returns the best connected of these nodes, and those to which it has a direct link. A link works unless a status says otherwise.
+pub fn largest_reach(nodes: &BTreeSet<NodeId>, statuses: &[&NodeStatus]) -> BTreeSet<NodeId> {
+    let mut broken = BTreeSet::new();
+    for status in statuses {
+        let node = NodeId(status.node);
+        for peer in broken_links(status) {
+            broken.extend([(node, peer), (peer, node)]);
+        }
+    }
+    let reach = |node: &NodeId| nodes.iter().copied().filter(|peer| !broken.contains(&(*node, *peer))).collect_set();
+    nodes.iter().map(reach).max_by_key(BTreeSet::len).unwrap_or_default()
+}

@@ -1,0 +1,71 @@
+//! The jobs that wait behind their ordering keys. They are counted by queue, and judged by the same rule as a flow.
+
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::{JobState, Name, Totals};
+use raftdeck_shared::wire::Problem;
+
+use super::{
+    WATCHED_MAX,
+    lateness::{STANDSTILL_DIVISOR, Situation, Watch},
+    report::{VISITED_MAX, about},
+    trend::{Sample, Trend},
+};
+use crate::{Kind, Severity, waiting::Inspection};
+
+/// Fewer jobs behind the keys of a queue are normal. If the job ahead of them is late, its flow says so.
+const HELD_JOBS_MIN: u64 = 20;
+
+#[derive(Debug, Default)]
+pub(super) struct HeldJobs(BTreeMap<Name, Watch>);
+
+impl HeldJobs {
+    pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
+        let Inspection { jobs, now_ms, .. } = inspection;
+        let mut before = std::mem::take(&mut self.0);
+        let mut problems = Vec::new();
+        let all = jobs.held_by_keys().take(VISITED_MAX).filter(|(_, held)| *held >= HELD_JOBS_MIN);
+        for (queue, held) in all.take(WATCHED_MAX) {
+            // The next job of a key starts when the one before has finished.
+            let finished = jobs.queue_counts(queue).finished();
+            let totals = Totals { started: finished, completed: finished, ended: finished, run_ms: 0 };
+            let sample = Sample { at_ms: now_ms, unfinished: held, totals };
+            let known = known.iter().find(|known| *queue == known.queue && Kind::of(known) == Kind::HeldByKeys);
+            let since_ms = known.map_or(now_ms, |known| known.since_ms);
+            let new = || Watch { trend: Trend::new(sample, since_ms), calm_until_ms: 0 };
+            let mut watch = before.remove(queue).unwrap_or_else(new);
+            watch.trend.add(sample);
+
+            let situation = Situation { is_known: known.is_some(), ..situation(inspection, queue, held, &watch.trend) };
+            problems.extend(watch.judge(situation).map(|severity| Problem {
+                since_ms: watch.trend.since_ms,
+                critical: Some(severity == Severity::Critical),
+                ..about(Kind::HeldByKeys, queue, "", format!("{held} jobs wait behind their ordering keys"))
+            }));
+            self.0.insert(queue.clone(), watch);
+        }
+        problems
+    }
+}
+
+fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> Situation {
+    let counts = inspection.jobs.queue_counts(queue);
+    let recent = trend.recent();
+    let mut waited_ms = inspection.age_ms(trend.since_ms);
+    let mut blocked_ms = 0;
+    if recent.completions > 0.0 {
+        waited_ms = waited_ms.min(held.saturating_mul(recent.ms_between_completions()));
+    } else if counts.get(JobState::Running) == 0 && counts.get(JobState::Available) == held {
+        blocked_ms = waited_ms;
+    }
+    let max_wait_ms = inspection.max_wait_ms(queue);
+    let interval_ms = inspection.jobs.queue_limits(queue).rate_per_key.map_or(0, |rate| rate.period_ms);
+    Situation {
+        now_ms: inspection.now_ms,
+        max_wait_ms,
+        overdue: (waited_ms >= max_wait_ms).then_some(Severity::Critical),
+        stands_still: blocked_ms.saturating_sub(interval_ms) >= max_wait_ms / STANDSTILL_DIVISOR,
+        interval_ms,
+        ..Situation::default()
+    }
+}

@@ -1,0 +1,134 @@
+//! Is work being lost? That is more discards than a queue tolerates, a discarded run of a schedule, or attempts that are wasted on
+//! workers which keep getting lost or fail all they get.
+
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::{Activity, DiscardReason, Discards, FlowId, Jobs};
+use raftdeck_shared::wire::Problem;
+
+use super::{cause, flow_of};
+use crate::{kind::Kind, waiting::Inspection};
+
+/// Discards are critical from one in this many jobs on.
+const CRITICAL_ONE_IN: u64 = 100;
+
+/// How long discards count if no job has completed since.
+const UNDISPUTED_MS: u64 = 3_600_000;
+
+/// How long a loss counts that has no pace to go by.
+const LOSS_COUNTS_MS: u64 = 120_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    /// `None` before the first step.
+    inherited: Option<Vec<Inherited>>,
+}
+
+impl Losses {
+    pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> BTreeMap<FlowId, Problem> {
+        let mut found = BTreeMap::new();
+        for (flow, activity) in inspection.jobs.activities() {
+            let problem = discards(inspection, &flow, activity)
+                .or_else(|| lost_workers(inspection, &flow, activity))
+                .or_else(|| cause::failing_worker(inspection, &flow, activity));
+            found.extend(problem.map(|problem| (flow, problem)));
+        }
+        for problem in lost_runs(inspection.jobs) {
+            let flow = flow_of(&problem);
+            let critical = found.get(&flow).map_or(Some(false), |other| other.critical);
+            found.insert(flow, Problem { critical, ..problem });
+        }
+
+        let known = known.iter().map(|problem| Inherited::of(inspection, problem));
+        let inherited = self.inherited.get_or_insert_with(|| known.collect());
+        inherited.retain(|old| !found.contains_key(&flow_of(&old.problem)) && old.lasts(inspection));
+        found.extend(inherited.iter().map(|old| (flow_of(&old.problem), old.problem.clone())));
+        found
+    }
+}
+
+fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
+    let goes_on = |Discards { series, .. }: &Discards| {
+        let is_undisputed = activity.setbacks_in_a_row > 0 && activity.last_completion_ms <= series.last_ms;
+        !series.has_ended(inspection.now_ms) || (is_undisputed && inspection.age_ms(series.last_ms) < UNDISPUTED_MS)
+    };
+    let mut all = inspection.jobs.discards(activity).into_iter();
+    let Discards { series, reason, .. } = all.find(|discards| discards.is_significant && goes_on(discards))?;
+    let finished = series.count + series.completed_meanwhile();
+    let counted = |how: &str| {
+        let detail = format!("{} of {finished} jobs of {} {how}", series.count, flow.handler);
+        cause::of_flow(Kind::JobsDiscarded, flow, detail)
+    };
+    let problem = if *reason == DiscardReason::Expired {
+        counted("expired before they ran")
+    } else {
+        cause::failures(inspection, flow, activity).unwrap_or_else(|| counted("were discarded"))
+    };
+    Some(Problem {
+        critical: Some(series.count * CRITICAL_ONE_IN >= finished),
+        since_ms: series.first_ms,
+        last_ms: series.last_ms,
+        job: series.last_job.0,
+        ..problem
+    })
+}
+
+/// The jobs of one lost worker are retried, which is no problem unless they become late.
+fn lost_workers(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
+    let series = activity.losses.workers.as_ref().filter(|series| series.count > 1)?;
+    if inspection.age_ms(series.last_ms) >= LOSS_COUNTS_MS.max(3 * series.mean_interval_ms()) {
+        return None;
+    }
+    let job = inspection.jobs.job(series.last_job).filter(|job| !job.state.is_final());
+    let worker = series.worker.as_deref().unwrap_or_default();
+    let problem = job.and_then(|job| cause::poison_job(&job)).unwrap_or_else(|| {
+        let detail = format!("workers keep getting lost: {} times, last {worker}", series.count);
+        Problem { worker: worker.to_owned(), last_ms: series.last_ms, ..cause::of_flow(Kind::WorkerLost, flow, detail) }
+    });
+    Some(Problem { since_ms: series.first_ms, critical: Some(false), ..problem })
+}
+
+/// A schedule without a last job was removed and added again.
+fn is_active(jobs: &Jobs, schedule: &str) -> bool {
+    jobs.schedule(schedule).is_some_and(|(_, state)| state.paused.is_none() && state.last_job.is_some())
+}
+
+/// A schedule may run only once a month, so one discarded job counts, unless its queue tolerates some.
+fn lost_runs(jobs: &Jobs) -> impl Iterator<Item = Problem> {
+    jobs.lost_runs().filter(|(name, _)| is_active(jobs, name)).filter_map(move |(name, lost)| {
+        let (schedule, _) = jobs.schedule(name)?;
+        let flow = FlowId { queue: schedule.job.queue.clone(), handler: schedule.job.handler.clone() };
+        let tolerates_none = jobs.queue_limits(&flow.queue).max_discarded_ppm.unwrap_or(0) == 0;
+        tolerates_none
+            .then(|| Problem { since_ms: lost.first_ms, ..cause::failing_schedule(&flow, name, lost.last_job.0) })
+    })
+}
+
+/// A problem from before this scan. A replica that has restarted has not counted the losses behind it, so it stays until a rule finds
+/// it again, or until there is evidence that it has ended.
+#[derive(Debug)]
+struct Inherited {
+    problem: Problem,
+    at_ms: u64,
+    dismissals: u64,
+}
+
+impl Inherited {
+    fn of(Inspection { jobs, now_ms, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
+        Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now_ms, dismissals: jobs.dismissals() }
+    }
+
+    fn lasts(&self, inspection: Inspection<'_>) -> bool {
+        let jobs = inspection.jobs;
+        let Problem { queue, handler, schedule, last_ms, .. } = &self.problem;
+        let age_ms = inspection.age_ms(self.at_ms);
+        let completed = jobs.activity(queue, handler).map_or(0, |activity| activity.totals.completed);
+        match Kind::of(&self.problem) {
+            Kind::ScheduleFailing => is_active(jobs, schedule) && !jobs.has_schedule_completed(schedule),
+            // Without a last event it is one of late work, which the jobs themselves show.
+            _ if *last_ms == 0 || jobs.dismissals() != self.dismissals => false,
+            Kind::HandlerFailing => completed < super::SEVERAL && age_ms < UNDISPUTED_MS,
+            kind => kind.is_of_work() && age_ms < LOSS_COUNTS_MS,
+        }
+    }
+}

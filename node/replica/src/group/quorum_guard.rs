@@ -1,0 +1,119 @@
+//! Holds a change of members back until the voters that must commit it have shown that they can.
+//!
+//! A membership is in force once it is appended, so one without a healthy majority stops the group. The time of the last contact is
+//! no evidence: a node may just have died, and a new leader starts with all followers as heard. So each request gets its own round
+//! of heartbeats.
+
+use std::collections::BTreeSet;
+
+use raftdeck_placement::check_majority;
+use raftdeck_raft::{Index, NodeId, Raft, ReadRound, Term};
+use tracing::debug;
+
+use super::{
+    effects::{Answers, Refused},
+    input::{Change, ChangeMode, Waiting},
+    membership::{self, Changes},
+    progress::StallDetector,
+};
+
+/// How long voters may take to respond. It is well below the timeout of the call, so that the caller gets the refusal.
+const ROLL_CALL_TIMEOUT_MS: u64 = 2_000;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct QuorumGuard {
+    pending: Vec<Pending>,
+}
+
+#[derive(Clone, Debug)]
+struct Pending {
+    waiting: Waiting,
+    change: Change,
+    mode: ChangeMode,
+    term: Term,
+    round: ReadRound,
+    /// The commit index at the request. A voter that does not reach it would hold up every later entry.
+    commit: Index,
+    deadline_ms: u64,
+}
+
+impl QuorumGuard {
+    pub(super) fn unanswered(&self) -> usize {
+        self.pending.len()
+    }
+
+    pub(super) fn hold(
+        &mut self,
+        raft: &mut Raft,
+        waiting: Waiting,
+        change: Change,
+        mode: ChangeMode,
+        now_ms: u64,
+    ) -> Result<(), Refused> {
+        let Some(round) = raft.begin_roll_call() else { return Err(Refused::NotLeader { leader: raft.leader() }) };
+        let deadline_ms = now_ms + ROLL_CALL_TIMEOUT_MS;
+        self.pending.push(Pending {
+            waiting,
+            change,
+            mode,
+            term: raft.term(),
+            round,
+            commit: raft.commit(),
+            deadline_ms,
+        });
+        Ok(())
+    }
+
+    /// Begins or refuses the changes that need wait no longer.
+    pub(super) fn decide(
+        &mut self,
+        raft: &mut Raft,
+        progress: &StallDetector,
+        changes: &mut Changes,
+        now_ms: u64,
+        answers: &mut Answers,
+    ) {
+        for pending in std::mem::take(&mut self.pending) {
+            let ticket = pending.waiting.ticket;
+            match (pending.check(raft, progress), pending.mode) {
+                (Ok(()), ChangeMode::Apply) => changes.begin(raft, pending.waiting, pending.change, answers),
+                (Ok(()), ChangeMode::DryRun) => answers.push((ticket, Ok(raft.commit()))),
+                (Err(Refused::LosesQuorum(_)), _) if now_ms < pending.deadline_ms => self.pending.push(pending),
+                (Err(refused), _) => {
+                    debug!("refused {:?}: {refused}", pending.change);
+                    answers.push((ticket, Err(refused)));
+                }
+            }
+        }
+    }
+}
+
+impl Pending {
+    fn check(&self, raft: &Raft, progress: &StallDetector) -> Result<(), Refused> {
+        // Another change may have overtaken this one, so it is planned from the present members each time.
+        let next = membership::plan(raft, self.change.clone())?;
+        // Rounds are numbered within a term.
+        if raft.term() != self.term {
+            return Err(Refused::AskAgain("this leader has just been elected".into()));
+        }
+        let healthy = self.healthy_nodes(raft, progress);
+        // A joint membership needs a majority of the new voters and one of the old.
+        check_majority(&next.voters, &healthy).map_err(Refused::LosesQuorum)?;
+        check_majority(&raft.membership().voters, &healthy).map_err(Refused::LosesQuorum)
+    }
+
+    fn healthy_nodes(&self, raft: &Raft, progress: &StallDetector) -> BTreeSet<NodeId> {
+        let mut healthy = BTreeSet::from([raft.id()]);
+        for (node, view) in raft.followers() {
+            let has_responded = view.read_round >= self.round;
+            let keeps_up = view.matched >= self.commit && !view.damaged && !view.needs_snapshot;
+            if has_responded && keeps_up {
+                healthy.insert(node);
+            }
+        }
+        for node in progress.stalled_nodes() {
+            healthy.remove(&node);
+        }
+        healthy
+    }
+}

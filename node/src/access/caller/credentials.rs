@@ -1,0 +1,55 @@
+//! Tells the diagnosis which credentials are in use, and which are refused.
+
+use raftdeck_access::{Denial, Proof, Role, Users};
+use raftdeck_diagnosis::credentials::Credential;
+use raftdeck_host::clock::wall_ms;
+
+use super::{Caller, Checks, Principal};
+
+fn token_of(proof: Proof) -> Option<[u8; 32]> {
+    match proof {
+        Proof::Token(hash) => Some(hash),
+        Proof::Certificate(_) => None,
+    }
+}
+
+impl Caller {
+    pub(super) fn record_use(&self) {
+        let (Some(checks), Some(name)) = (&self.checks, self.principal.certified_name()) else { return };
+        let Some(expires_ms) = self.expires_ms.or(self.certificate_expires_ms) else { return };
+        // No work stops when a viewer loses access.
+        if matches!(&self.principal, Principal::Client { grant, .. } if grant.roles.iter().eq([&Role::Viewer])) {
+            return;
+        }
+        let credential = Credential { expires_ms, token: self.proof.and_then(token_of) };
+        checks.recent.credentials().accepted(name, credential, wall_ms());
+    }
+}
+
+impl Checks {
+    pub(super) fn record_denial(&self, users: &Users, name: &str, proof: Proof) {
+        let Some(user) = users.get(name) else { return };
+        let token = token_of(proof);
+        let why = match users.authenticate(name, proof, wall_ms()) {
+            Ok(_) | Err(Denial::Behind) => return,
+            Err(_) if user.is_disabled => "the user is disabled",
+            Err(_) if user.tokens.iter().any(|own| Some(own.hash) == token) => "its token has expired",
+            Err(_) => "its token is revoked, expired or wrong",
+        };
+        self.recent.credentials().refused(name, token, why, wall_ms());
+    }
+
+    /// A handshake that fails tells only when the certificate has expired, so its owner is looked up by that time.
+    pub(in crate::access) fn record_expired_certificate(&self, expires_ms: u64) {
+        let users = self.handle.users();
+        let recorded = users.certificates().unexpired(expires_ms.saturating_sub(1));
+        let owners = Vec::from_iter(recorded.filter(|(_, certificate)| certificate.expires_ms == expires_ms));
+        let (name, why) = match owners[..] {
+            [] => return,
+            [(name, _)] => (name.as_str(), "its certificate has expired"),
+            // These were issued together. Without a user, it is a problem of this node.
+            _ => ("", "the certificate of a client has expired"),
+        };
+        self.recent.credentials().refused(name, None, why, wall_ms());
+    }
+}

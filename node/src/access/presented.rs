@@ -1,0 +1,59 @@
+//! The client certificates that this node has accepted, until the log has them.
+//!
+//! A handshake only leaves a note here, so it never waits for a leader. A note that a restart loses returns with the
+//! client's next connection.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use raftdeck_access::{CERTIFICATE_NAMES_MAX, Certificate, CertificateKind};
+use tokio::sync::Notify;
+
+/// The latest expiry for each name and kind.
+type Expiries = BTreeMap<(Arc<str>, CertificateKind), u64>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Presented {
+    pending: Mutex<Expiries>,
+    added: Notify,
+}
+
+impl Presented {
+    pub(super) fn add(&self, name: Arc<str>, certificate: Certificate) {
+        let mut pending = self.lock();
+        if pending.len() < CERTIFICATE_NAMES_MAX {
+            let expires_ms = pending.entry((name, certificate.kind)).or_default();
+            *expires_ms = certificate.expires_ms.max(*expires_ms);
+            self.added.notify_one();
+        }
+    }
+
+    pub(crate) fn pending(&self) -> Vec<(Arc<str>, Certificate)> {
+        let mut all = Vec::new();
+        for ((name, kind), expires_ms) in &*self.lock() {
+            all.push((Arc::clone(name), Certificate { kind: *kind, expires_ms: *expires_ms }));
+        }
+        all
+    }
+
+    /// Forgets a certificate, unless one that lasts longer was presented in the meantime.
+    pub(crate) fn remove(&self, name: Arc<str>, certificate: Certificate) {
+        let mut pending = self.lock();
+        let key = (name, certificate.kind);
+        if pending.get(&key) == Some(&certificate.expires_ms) {
+            pending.remove(&key);
+        }
+    }
+
+    pub(crate) async fn until_pending(&self) {
+        while self.lock().is_empty() {
+            self.added.notified().await;
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Expiries> {
+        self.pending.lock().expect("no holder panics")
+    }
+}

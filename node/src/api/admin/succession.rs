@@ -1,0 +1,35 @@
+//! Checks that the voters can elect a successor before the leader removes itself.
+//!
+//! The leader's heartbeats show only its own links, and it may be the only node that connects the others.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raftdeck_diagnosis::links::largest_reach;
+use raftdeck_placement::check_majority;
+use raftdeck_raft::RoleKind;
+use raftdeck_replica::group::{Refused, Replica};
+use tokio::time::timeout;
+
+use crate::{context::NodeContext, handle::RequestError};
+
+/// Together with the roll call that follows, this stays below the timeout of a client's attempt.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) async fn check(context: &NodeContext) -> Result<(), RequestError> {
+    let read = |replica: &Replica| (replica.raft().role(), replica.raft().membership().voters.clone());
+    let (role, mut voters) = context.handle.query(move |replica, _| read(replica)).await?;
+    voters.remove(&context.node);
+    // The replica refuses these requests with a better reason.
+    if role != RoleKind::Leader || voters.is_empty() {
+        return Ok(());
+    }
+    let mut requests = Vec::new();
+    for &voter in &voters {
+        requests.push(timeout(context.limit(STATUS_TIMEOUT), context.status_of(voter)));
+    }
+    let replies = join_all(requests).await;
+    let statuses = Vec::from_iter(replies.iter().flatten().flatten());
+    check_majority(&voters, &largest_reach(&voters, &statuses))
+        .map_err(|shortfall| RequestError::Refused(Refused::LosesQuorum(shortfall)))
+}

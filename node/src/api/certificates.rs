@@ -1,0 +1,156 @@
+//! Brings client certificates into the log of group 1, and lists them.
+//!
+//! Both ways lead through `Access.RecordCertificates`: `raftdeck cert` reports what it has issued, and each node reports what
+//! clients have presented to it.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::try_join_all;
+use raftdeck_access::{Certificate, CertificateKind, Change, Op};
+use raftdeck_host::clock::wall_ms;
+use raftdeck_replica::group;
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    cluster::check_name,
+    issuer::RECORDED_AT_ONCE_MAX,
+    wire,
+};
+use tokio::time::sleep;
+use tonic::Status;
+use tracing::debug;
+
+use super::{call, users::index_of};
+use crate::{
+    access::{COMMON_NAME_CHARS_MAX, Tls},
+    context::NodeContext,
+    handle::Proposal,
+};
+
+/// Pause between two reports, so that a burst of connections becomes one batch.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Pause after a report that has failed, as it does without a quorum.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Reports the certificates that clients present to this node. Ends with the replica.
+pub(super) async fn report_presented(context: Arc<NodeContext>, tls: Arc<Tls>, client: Client) {
+    let mut state = context.handle.replica_state();
+    loop {
+        tls.presented.until_pending().await;
+        // During an outage or a rolling upgrade, the certificates stay pending.
+        if state.wait_for(|state| state.in_touch && state.records_certificates).await.is_err() {
+            return;
+        }
+        match report_batch(&context, &tls, &client).await {
+            Ok(()) => sleep(REPORT_PAUSE).await,
+            Err(error) => {
+                debug!("presented certificates are not recorded yet: {error}");
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn report_batch(context: &NodeContext, tls: &Tls, client: &Client) -> Result<(), ClientError> {
+    let mut batch = tls.presented.pending();
+    batch.truncate(RECORDED_AT_ONCE_MAX);
+    let now_ms = wall_ms();
+    let mut missing = Vec::new();
+    for (name, certificate) in &batch {
+        let users = context.handle.users();
+        let recorded = users.certificates();
+        // A name for which there is no room is dropped, and the list says that it is full.
+        if recorded.lacks(name, *certificate, now_ms) && recorded.find_room(name, certificate.kind, now_ms).is_ok() {
+            missing.push(to_wire(name, *certificate));
+        }
+    }
+    client.record_certificates(&missing, context.limit(call::CHANGE_MAX)).await?;
+    for (name, certificate) in batch {
+        tls.presented.remove(name, certificate);
+    }
+    Ok(())
+}
+
+/// Proposes the certificates that the log lacks.
+pub(super) async fn record(context: &NodeContext, reported: &[wire::ClientCertificate]) -> Result<(), Status> {
+    if reported.len() > RECORDED_AT_ONCE_MAX {
+        return Err(Status::invalid_argument(format!(
+            "the request has {} certificates, the limit is {RECORDED_AT_ONCE_MAX}",
+            reported.len()
+        )));
+    }
+    // Only a confirmed leader answers, even if nothing needs to be written.
+    call::until_readable(context, 0).await?;
+    let now_ms = wall_ms();
+    let mut proposals = Vec::new();
+    for one in reported {
+        let certificate = from_wire(one)?;
+        if context.handle.users().certificates().lacks(&one.name, certificate, now_ms) {
+            let op = Op { user: one.name.as_str().into(), change: Change::RecordCertificate(certificate) };
+            proposals.push(propose(context, op));
+        }
+    }
+    try_join_all(proposals).await?;
+    Ok(())
+}
+
+/// A record changes no right, so it has no entry in the audit log.
+async fn propose(context: &NodeContext, op: Op) -> Result<u64, Status> {
+    let proposal = Proposal::of(group::Op::Users(Box::new(op)));
+    index_of(call::with_timeout(context, call::CHANGE_MAX, context.handle.request(proposal)).await?)
+}
+
+/// Returns the unexpired certificates that are in the log, or pending at this node.
+pub(super) fn list(context: &NodeContext, tls: &Tls) -> Vec<wire::ClientCertificate> {
+    let now_ms = wall_ms();
+    let mut all = tls.presented.pending();
+    for (name, certificate) in context.handle.users().certificates().unexpired(now_ms) {
+        all.push((name.as_str().into(), certificate));
+    }
+    all.retain(|(_, certificate)| certificate.expires_ms > now_ms);
+    // Of two with the same name and kind, the one that lasts longer is inserted last.
+    all.sort_by_key(|(_, certificate)| certificate.expires_ms);
+    let mut listed = BTreeMap::new();
+    for (name, certificate) in &all {
+        listed.insert((name, certificate.kind), to_wire(name, *certificate));
+    }
+    listed.into_values().collect()
+}
+
+/// Returns whether a certificate that is presented now would be recorded.
+pub(super) fn recording(context: &NodeContext) -> wire::CertificateRecording {
+    if !context.handle.replica_state().borrow().records_certificates {
+        wire::CertificateRecording::AwaitsUpgrade
+    } else if context.handle.users().certificates().is_full(wall_ms()) {
+        wire::CertificateRecording::Full
+    } else {
+        wire::CertificateRecording::Active
+    }
+}
+
+fn to_wire(name: &str, certificate: Certificate) -> wire::ClientCertificate {
+    let mut message =
+        wire::ClientCertificate { name: name.to_owned(), expires_ms: certificate.expires_ms, ..Default::default() };
+    if let CertificateKind::Client { role, issuer } = certificate.kind {
+        message.role = role.to_string();
+        message.issuer = issuer;
+    }
+    message
+}
+
+fn from_wire(message: &wire::ClientCertificate) -> Result<Certificate, Status> {
+    let length = message.name.chars().count();
+    if length > COMMON_NAME_CHARS_MAX {
+        return Err(Status::invalid_argument(format!(
+            "the name of a certificate has {length} characters, the limit is {COMMON_NAME_CHARS_MAX}"
+        )));
+    }
+    let kind = if message.role.is_empty() {
+        CertificateKind::Etcd
+    } else {
+        check_name("client", &message.name).map_err(Status::invalid_argument)?;
+        let invalid = |expected| Status::invalid_argument(format!("role is \"{:.64}\", {expected}", message.role));
+        CertificateKind::Client { role: message.role.parse().map_err(invalid)?, issuer: message.issuer }
+    };
+    Ok(Certificate { kind, expires_ms: message.expires_ms })
+}

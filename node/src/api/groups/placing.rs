@@ -1,0 +1,110 @@
+//! Checks an operator's change of the placement table. It collects the responses of the nodes, and [`RollCall`] decides.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use raftdeck_placement::{Blocker, GroupMembers, Op, Refusal, RollCall, State, Table};
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_replica::group::Replica;
+use raftdeck_shared::wire::{self, place_request::Change};
+use raftdeck_types::ordered::Collect as _;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+
+use crate::{
+    api::call::{READ_MAX, until_readable, with_timeout},
+    context::NodeContext,
+};
+
+/// How long nodes may take to respond. It is well below the timeout of a client, so that the client gets the refusal.
+const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> Result<Op, Status> {
+    if context.handles.len() == 1 {
+        return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));
+    }
+    Ok(match request.change.ok_or_else(|| Status::invalid_argument("the request has no change"))? {
+        Change::Drain(node) => Op::Drain(NodeId(node)),
+        Change::Undrain(node) => Op::Undrain(NodeId(node)),
+        Change::Replica(wire::ReplicaMove { group, from, to }) => {
+            Op::MoveReplica { group: GroupId(group), from: NodeId(from), to: NodeId(to) }
+        }
+        Change::Leader(wire::LeaderMove { group, to }) => Op::MoveLeader { group: GroupId(group), to: NodeId(to) },
+    })
+}
+
+/// Fails if the table would refuse an operation or, unless it is forced, if the groups could not follow it.
+pub(super) async fn check(context: &NodeContext, op: &Op, force: bool) -> Result<wire::CheckPlaceReply, Status> {
+    // Nothing is proposed yet, so a client may try another node.
+    until_readable(context, 0).await.map_err(|status| match status.code() {
+        tonic::Code::Unavailable => Status::failed_precondition(status.message()),
+        _ => status,
+    })?;
+    let read = context.handle.query(|replica, _| (replica.machine().service().placement.clone(), candidates(replica)));
+    let (mut placement, candidates) = with_timeout(context, READ_MAX, read).await?;
+    let refused = |refusal: Refusal| Status::aborted(refusal.to_string());
+    let mut roll_call = empty_roll_call(placement.table().ok_or_else(|| refused(Refusal::NoTable))?);
+    // This changes only the copy.
+    placement.apply(op).map_err(refused)?;
+    if force {
+        return Ok(wire::CheckPlaceReply::default());
+    }
+
+    let deadline = Instant::now() + ROLL_CALL_TIMEOUT;
+    let mut responses: FuturesUnordered<_> = candidates.into_iter().map(|node| context.status_of(node)).collect();
+    loop {
+        let verdict = judge(context, &roll_call, op);
+        // A hanging node delays only a change that needs it.
+        if verdict.as_ref().is_ok_and(|reply| reply.no_spare.is_none()) {
+            return verdict;
+        }
+        match timeout_at(deadline, responses.next()).await {
+            Ok(Some(Some(status))) => add_response(&mut roll_call, &status),
+            Ok(Some(None)) => {}
+            Ok(None) | Err(_) => return verdict,
+        }
+    }
+}
+
+/// The members that still receive the table. A node that is cut off from its peers may answer a call all the same.
+fn candidates(replica: &Replica) -> BTreeSet<NodeId> {
+    &replica.raft().membership().members() - &replica.progress().stalled_nodes().collect_set()
+}
+
+fn judge(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::CheckPlaceReply, Status> {
+    let describe = |blocker: Blocker| blocker.describe(|node| context.book.name_of(node));
+    roll_call.check(op).map_err(|blocker| Status::aborted(describe(blocker)))?;
+    let Op::Drain(node) = *op else { return Ok(wire::CheckPlaceReply::default()) };
+    // A drain without a spare node harms nothing, and is how a lost node leaves.
+    Ok(wire::CheckPlaceReply {
+        no_spare: roll_call.check_spare(node).err().map(describe),
+        node_responds: roll_call.responding.contains(&node) || !context.is_disconnected_from(node),
+    })
+}
+
+fn empty_roll_call(table: &Table) -> RollCall {
+    let draining = table.nodes().iter().filter(|(_, node)| matches!(node.state, State::Draining | State::Leaving));
+    let groups = table.groups().iter().map(|(id, row)| {
+        (*id, GroupMembers { replicas: row.replicas.clone(), voters: row.replicas.clone(), healthy: BTreeSet::new() })
+    });
+    RollCall {
+        responding: BTreeSet::new(),
+        draining: draining.map(|(id, _)| *id).collect_set(),
+        groups: groups.collect_map(),
+    }
+}
+
+fn add_response(roll_call: &mut RollCall, status: &wire::NodeStatus) {
+    let node = NodeId(status.node);
+    roll_call.responding.insert(node);
+    for replica in &status.groups {
+        let Some(members) = roll_call.groups.get_mut(&GroupId(replica.id)) else { continue };
+        if !replica.damaged && !replica.emptied {
+            members.healthy.insert(node);
+        }
+        // Only a leader with a committed membership reports an epoch.
+        if replica.settled_epoch.is_some() {
+            members.voters = replica.voters.iter().copied().map(NodeId).collect_set();
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Measures the rows of the table of capacities, and the data directory.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use raftdeck_diagnosis::capacity::{Capacity, Resource, Scope};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Replica;
+use raftdeck_shared::wire::DiskSpace;
+use tokio::{
+    task::{JoinHandle, spawn_blocking},
+    time::timeout,
+};
+
+use crate::context::NodeContext;
+
+const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The rows of a group that this node leads.
+pub(super) fn of_group(context: &NodeContext, replica: &Replica) -> Vec<Capacity> {
+    let state = replica.machine().service();
+    let memory = replica.memory_use();
+    let mut rows = Capacity::of_jobs(&state.jobs);
+    rows.push(Capacity {
+        scope: Scope { node: memory.node.0, ..Scope::default() },
+        holder: state.largest_holder(),
+        ..Capacity::new(Resource::Memory, memory.bytes, memory.limit)
+    });
+    if context.group == GroupId::FIRST {
+        let celery = state.keys.celery_use();
+        let celery_limit = replica.celery_limit();
+        rows.extend([
+            Capacity::new(Resource::KeyStore, state.keys.bytes(), context.effective_file().keys.store_bytes()),
+            Capacity::new(Resource::CeleryStore, celery.store_bytes, celery_limit.store_bytes),
+            Capacity::new(Resource::CeleryMemory, celery.memory_bytes, celery_limit.memory_bytes),
+        ]);
+    }
+    if context.handles.len() > 1 {
+        rows.iter_mut().for_each(|row| row.scope.group = context.group.0);
+    }
+    rows
+}
+
+/// A disk may be shared, so the limit is what the data directory could grow to.
+pub(super) fn of_disk(files: FileSizes, space: DiskSpace) -> Capacity {
+    let room = space.free_bytes.saturating_sub(space.limit_bytes);
+    Capacity::new(Resource::Disk, files.bytes, files.bytes.saturating_add(room))
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct FileSizes {
+    bytes: u64,
+    pub(super) set_aside_bytes: u64,
+}
+
+/// A disk that hangs must not stop the diagnosis, so its answer may come in a later round.
+pub(super) struct DataDirectory {
+    path: PathBuf,
+    sizes: FileSizes,
+    reading: Option<JoinHandle<FileSizes>>,
+}
+
+impl DataDirectory {
+    pub(super) fn new(path: PathBuf) -> DataDirectory {
+        DataDirectory { path, sizes: FileSizes::default(), reading: None }
+    }
+
+    pub(super) async fn sizes(&mut self) -> FileSizes {
+        let path = self.path.clone();
+        let reading = self.reading.get_or_insert_with(|| spawn_blocking(move || file_sizes(&path)));
+        if let Ok(read) = timeout(DIRECTORY_TIMEOUT, reading).await {
+            self.sizes = read.unwrap_or(self.sizes);
+            self.reading = None;
+        }
+        self.sizes
+    }
+}
+
+fn file_sizes(directory: &Path) -> FileSizes {
+    let mut sizes = FileSizes::default();
+    for file in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let bytes = file.metadata().map_or(0, |metadata| metadata.len());
+        sizes.bytes += bytes;
+        if file.file_name().to_string_lossy().contains(".damaged") {
+            sizes.set_aside_bytes += bytes;
+        }
+    }
+    sizes
+}

@@ -1,0 +1,217 @@
+//! Refuses a request with a field that its node would drop.
+//!
+//! A node ignores a field that its release does not have, and reports success. It cannot be taught otherwise, so whoever sends such
+//! a field, a client or a node that forwards, first asks for the release. A leader that knows the field checks its members itself.
+//!
+//! These fields pass, because an older node does no harm without them:
+//! - `allow_unknown_handler`, and `force` of a retry or a removal, lift checks that it does not make;
+//! - `round_robin` only changes the order of jobs, and `retry_of` the statistics;
+//! - `etcd` and `http` of a new member are only advertised;
+//! - the reply shows whether `query`, `wait_ms`, and `retry` of `RetryDependents` had an effect, and the client acts on that.
+
+use std::{fmt, sync::Arc};
+
+use futures_util::future::BoxFuture;
+use tokio::sync::Mutex;
+use tonic::{Code, Request, Status, metadata::AsciiMetadataValue};
+
+use super::{
+    Channel, ClientError, LEADER_HEADER, admin, describe,
+    groups::NO_GROUP,
+    requester::{is_refusal_of_proxy, is_undecided},
+};
+use crate::{
+    calls::INVALID_HEADER,
+    groups::GROUP_HEADER,
+    ids::GroupId,
+    plain::plain,
+    wire::{self, NodeStatus, call, change_user_request},
+};
+
+/// The major and the minor version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Release(u32, u32);
+
+impl Release {
+    /// Stands for a node that does not tell its release. Its requests pass.
+    const UNTOLD: Release = Release(u32::MAX, 0);
+
+    /// Earlier ones refuse every forwarded call.
+    const FIRST_WITH_FORWARDING: Release = Release(0, 3);
+
+    fn of(node: &NodeStatus) -> Release {
+        let mut numbers = node.version.split('.').map(str::parse::<u32>);
+        match (numbers.next(), numbers.next()) {
+            // Release 0.2.0 calls itself 0.1.0, but is the first to report its disk.
+            (Some(Ok(0)), Some(Ok(1))) if node.disk_space.is_some() => Release(0, 2),
+            (Some(Ok(major)), Some(Ok(minor))) => Release(major, minor),
+            _ => Release::UNTOLD,
+        }
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.0", self.0, self.1)
+    }
+}
+
+/// A field that a request uses, and that is newer than the request itself.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AddedField {
+    name: &'static str,
+    since: Release,
+}
+
+/// Returns the first of the fields of a release that is set.
+fn first_set(since: Release, fields: &[(&'static str, bool)]) -> Option<AddedField> {
+    let (name, _) = fields.iter().find(|(_, is_set)| *is_set)?;
+    Some(AddedField { name, since })
+}
+
+impl AddedField {
+    pub(super) fn of_call(request: &call::Request) -> Option<AddedField> {
+        match request {
+            call::Request::Submit(submit) => AddedField::of_job(submit.job.as_ref()?),
+            call::Request::SubmitBulk(bulk) => bulk.jobs.iter().find_map(AddedField::of_job),
+            call::Request::Retry(retry) => first_set(Release(0, 3), &[("keep_waiting", retry.keep_waiting)]),
+            call::Request::SetLimits(set) => {
+                let limits = set.limits.as_ref()?;
+                first_set(Release(0, 6), &[("max_discarded", limits.max_discarded_ppm.is_some())])
+                    .or(first_set(Release(0, 5), &[("max_wait", limits.max_wait_ms.is_some())]))
+            }
+            call::Request::ChangeSchedule(request) => first_set(Release(0, 6), &[("run", request.run)]),
+            _ => None,
+        }
+    }
+
+    pub(super) fn of_forwarded_call(request: &call::Request) -> Option<AddedField> {
+        AddedField::of_call(request).filter(|field| field.since > Release::FIRST_WITH_FORWARDING)
+    }
+
+    fn of_job(job: &wire::NewJob) -> Option<AddedField> {
+        let options = [
+            ("unique", job.unique.is_some()),
+            ("after", !job.after.is_empty()),
+            ("events", !job.events.is_empty()),
+            ("key", !job.key.is_empty()),
+            ("weight", job.weight.is_some()),
+            ("expires", job.expires_ms.is_some()),
+            ("needs", !job.needs.is_empty()),
+            ("batch", !job.batch.is_empty()),
+            ("suspended", job.suspended),
+            ("fence", job.fence.is_some()),
+        ];
+        first_set(Release(0, 2), &options)
+    }
+
+    /// A list stores nothing, but its caller may act on jobs that a dropped filter would have left out.
+    pub(super) fn of_list(list: &wire::ListRequest) -> Option<AddedField> {
+        let filters = [
+            ("words", !list.words.is_empty()),
+            ("error", !list.error.is_empty()),
+            ("older_than", list.older_than_ms > 0),
+            ("newer_than", list.newer_than_ms > 0),
+        ];
+        first_set(Release(0, 3), &[("batch", !list.batch.is_empty())]).or(first_set(Release(0, 2), &filters))
+    }
+
+    pub(super) fn of_user_change(request: &wire::ChangeUserRequest) -> Option<AddedField> {
+        let Some(change_user_request::Change::Set(grant)) = &request.change else { return None };
+        let has_further_roles = grant.roles.iter().any(|role| *role != grant.role);
+        first_set(Release(0, 4), &[("key_prefixes", !grant.key_prefixes.is_empty()), ("roles", has_further_roles)])
+    }
+
+    fn check(self, node: &NodeStatus) -> Result<(), Status> {
+        let AddedField { name, since } = self;
+        let release = Release::of(node);
+        if release >= since {
+            return Ok(());
+        }
+        let node = plain(&node.name);
+        let mut status = Status::unimplemented(format!(
+            "{node} runs an older release, {release}, and `{name}` needs {since}; upgrade the nodes first"
+        ));
+        status.metadata_mut().insert(INVALID_HEADER, AsciiMetadataValue::from_static(name));
+        Err(status)
+    }
+}
+
+/// Checks an operation against the status of a node. It is for the command line, and no stable interface.
+///
+/// # Errors
+/// The node would drop a field.
+#[doc(hidden)]
+pub fn check_fields(request: &call::Request, node: &NodeStatus) -> Result<(), ClientError> {
+    let Some(field) = AddedField::of_call(request) else { return Ok(()) };
+    field.check(node).map_err(|status| ClientError::refused(&status))
+}
+
+/// Whether a request was held back because of a field.
+pub(super) fn is_refusal(status: &Status) -> bool {
+    status.code() == Code::Unimplemented && status.metadata().contains_key(INVALID_HEADER)
+}
+
+/// The release of one node. A node is never downgraded, so it is asked again only while it is too old for a request.
+#[derive(Clone, Debug)]
+pub(super) struct NodeRelease {
+    channel: Channel,
+    /// The lock is held during the question, so that concurrent calls ask once.
+    known: Arc<Mutex<Release>>,
+}
+
+impl NodeRelease {
+    pub(super) fn new(channel: Channel) -> NodeRelease {
+        NodeRelease { channel, known: Arc::default() }
+    }
+
+    /// Fails unless a request to `group` with this field may be sent to the node.
+    pub(super) async fn admit(&self, field: Option<AddedField>, group: GroupId) -> Result<(), Status> {
+        let Some(field) = field else { return Ok(()) };
+        self.check(field, group).await
+    }
+
+    /// It is boxed, because a status would enlarge the future of every call.
+    fn check(&self, field: AddedField, group: GroupId) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(async move {
+            let mut known = self.known.lock().await;
+            if *known >= field.since {
+                return Ok(());
+            }
+            let node = self.status(group).await?;
+            *known = Release::of(&node);
+            match field.check(&node) {
+                // A follower would only redirect the request, and its leader may be upgraded already.
+                Err(refusal) if group != NO_GROUP && node.role() != wire::Role::Leader => {
+                    Err(redirect(&node, &refusal))
+                }
+                checked => checked,
+            }
+        })
+    }
+
+    async fn status(&self, group: GroupId) -> Result<NodeStatus, Status> {
+        let mut request = Request::new(wire::StatusRequest::default());
+        request.metadata_mut().insert(GROUP_HEADER, group.max(GroupId::FIRST).0.into());
+        match admin(self.channel.clone()).status(request).await {
+            Ok(reply) => Ok(reply.into_inner()),
+            // A proxy may pass on only the service for jobs.
+            Err(status) if status.code() == Code::Unimplemented || is_refusal_of_proxy(&status) => {
+                Ok(NodeStatus::default())
+            }
+            // Whatever became of the question, the request itself was not sent.
+            Err(status) if is_undecided(&status) => Err(Status::failed_precondition(describe(&status))),
+            Err(status) => Err(status),
+        }
+    }
+}
+
+fn redirect(follower: &NodeStatus, refusal: &Status) -> Status {
+    let mut status = Status::failed_precondition(refusal.message());
+    if let Some(leader) = follower.known.iter().find(|member| member.node == follower.leader)
+        && let Ok(address) = leader.api.parse()
+    {
+        status.metadata_mut().insert(LEADER_HEADER, address);
+    }
+    status
+}

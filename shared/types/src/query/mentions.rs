@@ -1,0 +1,66 @@
+//! The names that a query mentions, so that a command can warn of a typo.
+
+use super::{NameField, Pattern, Query, Test, TextField};
+
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameKind {
+    Queue,
+    Handler,
+    Batch,
+    Worker,
+    /// A part of the name of a worker, in lower case.
+    PartOfWorker,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mention {
+    pub kind: NameKind,
+    pub name: String,
+}
+
+impl Mention {
+    /// The query for all jobs that have this name.
+    #[must_use]
+    pub fn jobs(&self) -> Query {
+        let all = Query::default();
+        match self.kind {
+            NameKind::Queue => all.in_queues([self.name.as_str()]),
+            NameKind::Handler => all.of_handler(&self.name),
+            NameKind::Batch => all.of_batch(&self.name),
+            NameKind::Worker => all.held_by(&self.name),
+            NameKind::PartOfWorker => all.with_text(TextField::Worker, &self.name),
+        }
+    }
+}
+
+impl Query {
+    /// Includes the names in negated conditions, where a typo selects more jobs than were meant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn mentions(&self) -> Vec<Mention> {
+        self.terms.iter().flat_map(|term| term.test.mentions()).collect()
+    }
+}
+
+impl Test {
+    fn mentions(&self) -> Vec<Mention> {
+        match self {
+            Test::Name(NameField::Queue, patterns) => exact_names(NameKind::Queue, patterns),
+            Test::Name(NameField::Handler, patterns) => exact_names(NameKind::Handler, patterns),
+            Test::Name(NameField::Batch, patterns) => exact_names(NameKind::Batch, patterns),
+            Test::Name(NameField::Holder, patterns) => exact_names(NameKind::Worker, patterns),
+            Test::Text(TextField::Worker, part) => vec![Mention { kind: NameKind::PartOfWorker, name: part.clone() }],
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn exact_names(kind: NameKind, patterns: &[Pattern]) -> Vec<Mention> {
+    let mention = |pattern: &Pattern| match pattern {
+        Pattern::Exact(name) => Some(Mention { kind, name: name.clone() }),
+        Pattern::Glob(_) => None,
+    };
+    patterns.iter().filter_map(mention).collect()
+}

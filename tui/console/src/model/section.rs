@@ -1,0 +1,79 @@
+//! The five entries of the bar, and the tabs that each of them has.
+
+use super::{Model, bindings::Action, view::View};
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Section {
+    pub(crate) title: &'static str,
+    /// The key of the first tab is that of the section.
+    pub(crate) tabs: &'static [Tab],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Tab {
+    View(View),
+    /// The cluster view in its layout for demonstrations.
+    Picture,
+}
+
+pub(crate) static SECTIONS: [Section; 5] = [
+    Section {
+        title: "Overview",
+        tabs: &[Tab::View(View::Cluster), Tab::View(View::Problems), Tab::View(View::Log), Tab::View(View::Admin)],
+    },
+    Section {
+        title: "Raft",
+        tabs: &[Tab::View(View::Messages), Tab::Picture, Tab::View(View::Keys), Tab::View(View::Placement)],
+    },
+    Section { title: "History", tabs: &[Tab::View(View::Election), Tab::View(View::Faults)] },
+    Section { title: "Jobs", tabs: &[Tab::View(View::Jobs)] },
+    Section { title: "Queues", tabs: &[Tab::View(View::Queues), Tab::View(View::Flow)] },
+];
+
+impl Tab {
+    /// The name of the binding that opens it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Tab::View(view) => view.name(),
+            Tab::Picture => "picture",
+        }
+    }
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Tab::View(View::Cluster) => "overview",
+            Tab::View(View::Log) => "node log",
+            Tab::View(View::Keys) => "keys and locks",
+            Tab::View(View::Election) => "elections",
+            Tab::View(View::Faults) => "faults and incidents",
+            Tab::View(View::Flow) => "schedules, limits and workers",
+            _ => self.name(),
+        }
+    }
+
+    pub(crate) fn action(self) -> Action {
+        match self {
+            Tab::View(view) => Action::Go(view),
+            Tab::Picture => Action::Picture,
+        }
+    }
+
+    pub(crate) fn section(self) -> &'static Section {
+        SECTIONS.iter().find(|section| section.tabs.contains(&self)).unwrap_or(&SECTIONS[0])
+    }
+}
+
+impl Model {
+    /// The open tab. The page of a row belongs to that of its list.
+    pub(crate) fn tab(&self) -> Tab {
+        match self.view {
+            View::Cluster if self.is_stage() => Tab::Picture,
+            View::Page => Tab::View(self.list().map_or(View::Page, View::of)),
+            view => Tab::View(view),
+        }
+    }
+
+    pub(crate) fn is_overview(&self) -> bool {
+        self.tab() == Tab::View(View::Cluster)
+    }
+}
