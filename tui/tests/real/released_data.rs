@@ -252,11 +252,19 @@ async fn no_metric_or_http_route_disappears() {
     let mut metrics = BTreeSet::new();
     for name in ["one-group.tar.gz", "four-groups.tar.gz"] {
         let cluster = opened(&files(name)[0]);
-        cluster.run("submit echo counted --wait");
-        for node in &cluster.file.nodes {
-            let page = http(&node.metrics.unwrap().to_string(), "GET /metrics");
-            metrics.extend(page.lines().filter_map(|line| Some(line.strip_prefix("# TYPE ")?.to_owned())));
-        }
+        // A metric without a series is left out. These need a problem, and a job that the current leader has seen.
+        fs::write(cluster.data(0).join("mark.damaged"), "set aside").unwrap();
+        let scrape = async || {
+            cluster.run("submit echo counted --wait");
+            for node in &cluster.file.nodes {
+                let page = http(&node.metrics.unwrap().to_string(), "GET /metrics");
+                metrics.extend(page.lines().filter_map(|line| Some(line.strip_prefix("# TYPE ")?.to_owned())));
+            }
+            let mut missing = vec!["raftdeck_problem_active gauge", "raftdeck_job_run_seconds gauge"];
+            missing.retain(|metric| !metrics.contains(*metric));
+            wanted(missing, Vec::is_empty)
+        };
+        wait_for("the metrics of a problem and of a job", TIMEOUT, scrape).await;
         if cluster.file.tls.is_none() {
             let node = &cluster.file.nodes[0];
             let reply = http(&node.http.as_ref().unwrap().to_string(), "GET /openapi.json");
