@@ -9,7 +9,7 @@ use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 use super::{message::Message, request::Response, settings::Settings};
 use crate::{
     group::{Event, Input, Machine, Replica, Ticket},
-    storage::tasks::Task,
+    storage::{DatabaseSize, tasks::Task},
 };
 
 /// What the host is to do.
@@ -38,6 +38,8 @@ pub(super) struct Context {
     pub(super) disk: DiskSpace,
     /// The state database has everything up to this entry.
     pub(super) persisted: Index,
+    /// As of the last write.
+    pub(super) state_size: DatabaseSize,
     pub(super) retention_rules: Arc<JobSettings>,
     /// For the next round of the replica.
     pub(super) inputs: Vec<Input>,
@@ -52,7 +54,17 @@ impl Context {
         let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.compaction);
         replica.set_guard(settings.guard.clone());
         let inputs = vec![Input::StatePersisted(persisted)];
-        Context { settings, replica, now_ms: 0, disk, persisted, retention_rules, inputs, output: Output::default() }
+        Context {
+            settings,
+            replica,
+            now_ms: 0,
+            disk,
+            persisted,
+            state_size: DatabaseSize::default(),
+            retention_rules,
+            inputs,
+            output: Output::default(),
+        }
     }
 
     /// The context of the replica that takes the place of this one.

@@ -30,6 +30,11 @@ pub(super) enum Message {
         sent_ms: u64,
         is_near_majority: bool,
     },
+    /// A follower has no room for the next entries, and asks how large a snapshot would be.
+    SizeWanted,
+    Size {
+        snapshot_bytes: u64,
+    },
 }
 
 impl Message {

@@ -222,6 +222,7 @@ impl Scheduler {
                 Body::Appended { .. } | Body::Rejected(Rejection { wants_snapshot: None, .. }) => {
                     self.sending.has_answered(envelope.from);
                 }
+                Body::SnapshotOffer(meta) => self.receiving.note_origin(meta.id(), envelope.origin),
                 // Its snapshot is gone, and it can store one now.
                 Body::SnapshotWanted { .. } if !self.sending.is_frozen() => self.sending.has_answered(envelope.from),
                 _ => {}
@@ -354,6 +355,15 @@ impl Scheduler {
             Message::Pong { sent_ms, is_near_majority } => {
                 self.handover.distance.pong_received(&self.cx, peer, sent_ms, is_near_majority);
             }
+            Message::SizeWanted => {
+                // The size is known from the first write on.
+                if let snapshot_bytes @ 1.. = self.cx.state_size.used_bytes {
+                    self.cx.send(peer, &Message::Size { snapshot_bytes });
+                }
+            }
+            // A database that is still shrinking may make the room by itself.
+            Message::Size { .. } if self.state_writes.is_shrinking => {}
+            Message::Size { snapshot_bytes } => self.floor.compare_sizes(&mut self.cx, snapshot_bytes),
             Message::Unfit => self.handover.peer_is_unfit(&self.cx, peer),
             Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),
         }
@@ -363,7 +373,8 @@ impl Scheduler {
         let cx = &mut self.cx;
         self.handover.state_task_finished();
         match done {
-            StateDone::Written { changes, has_more, wal_bytes, expired, rules } => {
+            StateDone::Written { changes, has_more, size, wal_bytes, expired, rules } => {
+                cx.state_size = size;
                 self.state_writes.written(cx, changes.as_deref(), has_more, !expired.is_empty());
                 self.retention.found(expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
@@ -421,6 +432,7 @@ impl Scheduler {
             FileDone::Stored { id, stored } => self.receiving.stored(cx, id, stored),
             FileDone::Checkpointed => self.sending.checkpointed(),
             FileDone::Discarded => {}
+            FileDone::RoomMade => self.receiving.room_made(cx),
             FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_raft::{Chunk, Index, SnapshotId, SnapshotMeta};
+use raftdeck_raft::{Chunk, Index, Origin, SnapshotId, SnapshotMeta};
 use raftdeck_shared::wire::{DiskSpace, MB};
 use tracing::{info, warn};
 
@@ -10,6 +10,7 @@ use super::{context::Context, space::Permit};
 use crate::{
     group::{Input, Machine},
     storage::{
+        DatabaseSize,
         set_aside::Tail,
         tasks::{FileTask, StateTask},
     },
@@ -26,6 +27,8 @@ pub(super) struct Receiving {
     tasks: VecDeque<FileTask>,
     installation: Option<Installation>,
     transfer: Option<Transfer>,
+    /// The last offer, with the origin of its leader. A replica without its state does not know its own.
+    offer: Option<(SnapshotId, Origin)>,
 }
 
 #[derive(Debug)]
@@ -45,6 +48,8 @@ struct Transfer {
     permit: Option<Permit>,
     /// Since when the rest does not fit on the disk.
     short_since_ms: Option<u64>,
+    /// Whether it has tried to get the space of a file that was set aside.
+    has_sought_room: bool,
 }
 
 impl Transfer {
@@ -68,6 +73,10 @@ impl Transfer {
 }
 
 impl Receiving {
+    pub(super) fn note_origin(&mut self, snapshot: SnapshotId, origin: Origin) {
+        self.offer = Some((snapshot, origin));
+    }
+
     pub(super) fn offered(&mut self, meta: SnapshotMeta) {
         // What waits belongs to an earlier snapshot. On a disk that hangs, it would pile up.
         self.tasks.clear();
@@ -95,7 +104,15 @@ impl Receiving {
             info!("receiving the snapshot as of {}: continues at byte {stored}", meta.start.index);
         }
         self.transfer
-            .insert(Transfer { meta, stored, state_bytes, asked_ms: None, permit: None, short_since_ms: None })
+            .insert(Transfer {
+                meta,
+                stored,
+                state_bytes,
+                asked_ms: None,
+                permit: None,
+                short_since_ms: None,
+                has_sought_room: false,
+            })
             .admit(cx);
     }
 
@@ -120,6 +137,29 @@ impl Receiving {
             None => transfer.admit(cx),
             Some(asked_ms) if cx.now_ms - asked_ms >= STALLED_TIMEOUTS * cx.election_ms() => transfer.permit = None,
             Some(_) => {}
+        }
+        if self.lacks_room_for(cx).is_some() {
+            self.seek_room(cx);
+        }
+    }
+
+    /// A file that was set aside goes before the state does.
+    fn seek_room(&mut self, cx: &Context) {
+        let (Some(transfer), Some((offered, origin))) = (&mut self.transfer, self.offer) else { return };
+        if offered != transfer.meta.id() || transfer.has_sought_room {
+            return;
+        }
+        transfer.has_sought_room = true;
+        transfer.short_since_ms = Some(cx.now_ms);
+        let needed_bytes = transfer.missing_bytes() + cx.disk.limit_bytes / 2;
+        let lacking_bytes = needed_bytes.saturating_sub(cx.disk.free_bytes + transfer.state_bytes);
+        self.tasks.push_back(FileTask::MakeRoom { origin, snapshot: offered.index, lacking_bytes });
+    }
+
+    /// The free space must be measured anew.
+    pub(super) fn room_made(&mut self, cx: &Context) {
+        if let Some(Transfer { short_since_ms: Some(since_ms), .. }) = &mut self.transfer {
+            *since_ms = cx.now_ms;
         }
     }
 
@@ -148,6 +188,7 @@ impl Receiving {
         info!("installed a snapshot as of {}: {} bytes", meta.start.index, meta.bytes);
         self.transfer = None;
         cx.persisted = meta.start.index;
+        cx.state_size = DatabaseSize { file_bytes: meta.bytes, used_bytes: meta.bytes };
         cx.inputs.push(Input::SnapshotInstalled(meta, machine));
     }
 

@@ -5,6 +5,9 @@
 //! | below the limit | a leader takes no new data, unless a majority has room (`group::disk_space`) |
 //! | below the *floor*, half of the limit | a follower stores no new data and no snapshot, and a leader hands over |
 //!
+//! A follower at the floor waits for space, and keeps its state. But that state may be what fills the disk, and the purge that
+//! shrinks it comes behind the entries that do not fit. So it compares sizes with its leader, and asks for a snapshot if that helps.
+//!
 //! The groups of a node receive one large snapshot at a time.
 
 use std::sync::{
@@ -14,16 +17,14 @@ use std::sync::{
 
 use raftdeck_machine::Operation as _;
 use raftdeck_raft::{Append, Entry, EntryKind, Index};
+use raftdeck_shared::wire::DiskSpace;
 use tracing::warn;
 
-use super::context::Context;
+use super::{context::Context, message::Message};
 use crate::group::{Command, Input};
 
 /// So many snapshots that need no turn fit below the limit: twice the most groups of a node.
 const SMALL_SNAPSHOTS: u64 = 128;
-
-/// After so long at the floor, a follower asks for a snapshot. After a purge, that is smaller than its state.
-const SNAPSHOT_AFTER_MS: u64 = 10_000;
 
 /// Admits the snapshots of all groups of a node. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -60,7 +61,10 @@ pub(super) struct Floor {
 
 #[derive(Debug)]
 struct Declined {
-    since_ms: u64,
+    /// The space that the last append would have taken.
+    needed_bytes: u64,
+    /// When the leader is next asked for the size of its state.
+    ask_at_ms: u64,
     /// The commit index of the leader, and since when it has not moved.
     commit: Index,
     commit_since_ms: u64,
@@ -89,7 +93,12 @@ impl Floor {
         let now_ms = cx.now_ms;
         let declined = self.declined.get_or_insert_with(|| {
             warn!("stores no new data until it has disk space again: {}", cx.disk);
-            Declined { since_ms: now_ms, commit: append.commit, commit_since_ms: now_ms }
+            Declined {
+                needed_bytes: 0,
+                ask_at_ms: now_ms + cx.election_ms(),
+                commit: append.commit,
+                commit_since_ms: now_ms,
+            }
         });
         if std::mem::replace(&mut declined.commit, append.commit) != append.commit {
             declined.commit_since_ms = now_ms;
@@ -100,10 +109,25 @@ impl Floor {
             self.declined = None;
             return false;
         }
-        if now_ms - declined.since_ms >= SNAPSHOT_AFTER_MS && append.commit > log.last().0 {
-            cx.inputs.push(Input::PreferSnapshot);
+        declined.needed_bytes = needed_bytes(cx, append);
+        if now_ms >= declined.ask_at_ms
+            && append.commit > log.last().0
+            && let Some(leader) = cx.raft().leader()
+        {
+            declined.ask_at_ms = now_ms + cx.election_ms();
+            cx.send(leader, &Message::SizeWanted);
         }
         true
+    }
+
+    /// Asks for a snapshot of this size, if the entries do not fit but it does: beside the state, or with them in its place.
+    pub(super) fn compare_sizes(&self, cx: &mut Context, snapshot_bytes: u64) {
+        let Some(Declined { needed_bytes, .. }) = self.declined else { return };
+        let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + cx.state_size.file_bytes, ..cx.disk };
+        let helps = cx.disk.has_room_for(snapshot_bytes) || without_state.has_room_for(snapshot_bytes + needed_bytes);
+        if helps && !cx.disk.has_room_for(needed_bytes) {
+            cx.inputs.push(Input::PreferSnapshot);
+        }
     }
 
     pub(super) fn is_declining(&self, cx: &Context) -> bool {

@@ -77,7 +77,7 @@ pub use self::{
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},
     record::{Record, RowKey},
     retention::general_queues,
-    sqlite::{SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
+    sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     state_store::StateStore,
 };
 

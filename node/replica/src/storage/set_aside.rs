@@ -4,8 +4,9 @@
 //! leaves one state database, with its log applied. Both are only read through copies, because SQLite writes to what it opens.
 
 use raftdeck_jobs::{ChangeJob, JobChange, JobId, Op};
-use raftdeck_raft::{Entry, GroupId, Index, LogStart, Membership, Raft, Term};
+use raftdeck_raft::{Entry, GroupId, Index, LogStart, Membership, Origin, Raft, Term};
 use tokio_rusqlite::rusqlite::Connection;
+use tracing::warn;
 
 use super::{
     BACKUP, GroupFiles, LOG, STATE,
@@ -148,6 +149,30 @@ pub(super) fn copy_aside(
     remove(files, ASIDE)?;
     snapshot::copy_to(conn, files, ASIDE, &|| ())?;
     Merged::open(files, (group, ASIDE), |_, _| tail)?.close(store.storage_id()).map(drop)
+}
+
+/// Deletes the state database that a group has set aside, if a snapshot needs its space and contains its whole history.
+pub(super) fn make_room(
+    files: &dyn Files,
+    origin: Origin,
+    snapshot: Index,
+    lacking_bytes: u64,
+) -> Result<(), StorageError> {
+    let name = damaged(STATE);
+    let bytes = files.size(&name).map_err(StorageError::io(STATE))?;
+    if bytes.is_none_or(|bytes| bytes < lacking_bytes) || !origin.is_recorded() {
+        return Ok(());
+    }
+    // A file of another origin, or of an unknown one, may be the last copy of its jobs.
+    let is_covered = files.connect_frozen(&name).and_then(|conn| {
+        let is_older = state_store::read_head(&conn)?.is_some_and(|head| Index(head.applied) <= snapshot);
+        Ok(is_older && state_store::read_origin(&conn)? == origin)
+    });
+    if is_covered.unwrap_or(false) {
+        warn!("{name} is deleted: the snapshot of the leader has all its data, and needs its disk space");
+        remove(files, &name)?;
+    }
+    Ok(())
 }
 
 /// Whether a data directory has files that may hold data of a group.

@@ -76,6 +76,24 @@ fn describe_build() -> rusqlite::Result<String> {
     Ok(build)
 }
 
+/// The size of a database once its write-ahead log is checkpointed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DatabaseSize {
+    pub file_bytes: u64,
+    /// Without the free pages.
+    pub used_bytes: u64,
+}
+
+impl DatabaseSize {
+    pub(super) fn of(db: &impl Database) -> rusqlite::Result<DatabaseSize> {
+        let number = |pragma: &str| db.value::<u32>(pragma).map(u64::from);
+        let page_bytes = number("pragma page_size")?;
+        let pages = number("pragma page_count")?;
+        let used_pages = pages.saturating_sub(number("pragma freelist_count")?);
+        Ok(DatabaseSize { file_bytes: pages * page_bytes, used_bytes: used_pages * page_bytes })
+    }
+}
+
 pub(super) fn set_cache(conn: &Connection, bytes: u64) -> rusqlite::Result<()> {
     conn.pragma_update(None, "cache_size", -(bytes >> 10).max(1).cast_signed())
 }

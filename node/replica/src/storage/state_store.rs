@@ -16,7 +16,8 @@ use raftdeck_access::audit::{self, Trail};
 use raftdeck_jobs::{Job, JobId, LiveSummary, Meta, Stored};
 use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
-use raftdeck_raft::{Index, LogStart, Membership, Term};
+use raftdeck_placement::Placement;
+use raftdeck_raft::{Index, LogStart, Membership, Origin, Term};
 use raftdeck_shared::cluster::JobSettings;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
@@ -241,6 +242,15 @@ pub(super) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError>
         )));
     }
     Ok(Some(Head { owner, applied, position, meta: unpack(&meta)? }))
+}
+
+/// The bootstrap or recovery from which a database descends.
+pub(super) fn read_origin(conn: &Connection) -> Result<Origin, StorageError> {
+    let mut placement = Placement::default();
+    for table in placement.persisted() {
+        read_table(conn, table, |table, key, record| table.load(key, record))?;
+    }
+    Ok(placement.origin())
 }
 
 fn read_table(

@@ -8,14 +8,14 @@ use std::{ops::RangeInclusive, sync::Arc};
 use bytes::Bytes;
 use raftdeck_jobs::{Expiry, JobId};
 use raftdeck_raft::{
-    Chunk, Entry, GroupId, HardState, Index, LogStart, NodeId, SnapshotId, SnapshotMeta, Write, WriteSeq,
+    Chunk, Entry, GroupId, HardState, Index, LogStart, NodeId, Origin, SnapshotId, SnapshotMeta, Write, WriteSeq,
 };
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use super::{
-    Files, GroupFiles, Record, STATE, StateStore, StorageError, give_up,
+    DatabaseSize, Files, GroupFiles, Record, STATE, StateStore, StorageError, give_up,
     recovery::{self, Before, Recovered},
     repair::{self, Verdict},
     scrub::{self, Cursor, Scrubbed},
@@ -120,6 +120,7 @@ pub enum StateDone {
         changes: Option<Box<Changes>>,
         /// More jobs are to be deleted, or more pages to be returned to the file system.
         has_more: bool,
+        size: DatabaseSize,
         /// The size of the write-ahead log.
         wal_bytes: u64,
         expired: Vec<Expiry>,
@@ -179,6 +180,12 @@ pub enum FileTask {
     /// Begin or continue to receive a snapshot.
     Begin(SnapshotMeta),
     Store(Chunk),
+    /// See [`set_aside::make_room`].
+    MakeRoom {
+        origin: Origin,
+        snapshot: Index,
+        lacking_bytes: u64,
+    },
     /// Remove what was received.
     Discard,
     /// Check a snapshot that was received, and load its state.
@@ -211,6 +218,8 @@ pub enum FileDone {
         stored: u64,
     },
     Discarded,
+    /// As far as that was possible.
+    RoomMade,
     /// Without a machine, the snapshot was corrupt and is removed.
     Verified {
         meta: SnapshotMeta,
@@ -263,7 +272,8 @@ impl GroupDisk<'_> {
                 let changes = changes.map(|written| Box::new(written.0));
                 let written_jobs = changes.as_ref().map_or(0, |changes| changes.records.jobs.len());
                 let expired = if finds_expired { store.expired(conn, written_jobs)? } else { Vec::new() };
-                Ok(StateDone::Written { changes, has_more, wal_bytes: self.wal_bytes()?, expired, rules })
+                let size = DatabaseSize::of(conn).map_err(StorageError::sqlite(STATE))?;
+                Ok(StateDone::Written { changes, has_more, size, wal_bytes: self.wal_bytes()?, expired, rules })
             }
             StateTask::LoadValues(places) => {
                 let changes = StateStore::key_changes(conn, &places)?;
@@ -336,6 +346,10 @@ impl GroupDisk<'_> {
                 FileDone::Begun { meta, stored, state_bytes: self.size(STATE)? + self.wal_bytes()? }
             }
             FileTask::Store(chunk) => FileDone::Stored { id: chunk.id, stored: snapshot::store(files, &chunk)? },
+            FileTask::MakeRoom { origin, snapshot, lacking_bytes } => {
+                set_aside::make_room(files, origin, snapshot, lacking_bytes)?;
+                FileDone::RoomMade
+            }
             FileTask::Discard => snapshot::remove_incoming(files).map(|()| FileDone::Discarded)?,
             FileTask::Verify(meta) => {
                 let machine = snapshot::make_ready(files, self.store, &meta)?.map(Box::new);
