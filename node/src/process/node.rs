@@ -143,7 +143,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let credentials = tls.as_ref().map(|tls| tls.credentials().forwarded_by("")).unwrap_or_default();
     let own_api = api_listener.local_addr().map_or_else(|_| node.api.to_string(), |address| address.to_string());
     let identity = Identity { cluster_id: cluster.cluster_id.clone(), node: node.id };
-    let opened = open_disk(&data, cluster.groups.count, identity).await;
+    let budget = memory::budget(&cluster);
+    let opened = open_disk(&data, cluster.groups.count, identity, budget.log_bytes_max()).await;
     let (directory, opened) = opened.map_err(|source| NodeError::Storage { data: data.clone(), source })?;
     if let Some(entry) =
         opened.groups.iter().flat_map(|group| &group.found.entries).find(|entry| !Replica::can_read(entry))
@@ -171,7 +172,6 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         storage_id.clone(),
         handles.iter().map(Handle::replica_state).collect(),
     ));
-    let budget = memory::budget(&cluster);
     let scope = retention_scope::of_data(&cluster.jobs, &directory, &opened.groups);
     let config = watch::Sender::new(ConfigSources::new(Arc::clone(&cluster), scope));
     let me = Me {
@@ -467,11 +467,12 @@ async fn open_disk(
     data: &std::path::Path,
     groups: usize,
     identity: Identity,
+    log_bytes: usize,
 ) -> Result<(Directory, OpenedNode), StorageError> {
     let (directory, data) = (Directory::open(data)?, data.to_owned());
     let opening = task::spawn_blocking(move || {
         free_space::release_reserve(&data);
-        let opened = storage::open_groups(&directory, groups, &identity)?;
+        let opened = storage::open_with_budget(&directory, groups, &identity, log_bytes)?;
         directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
         Ok((directory, opened))
     });

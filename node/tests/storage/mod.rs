@@ -414,3 +414,25 @@ fn a_state_database_found_corrupt_while_the_node_runs_is_rebuilt_at_the_next_sta
     assert_eq!((opened.machine.applied(), opened.found.entries.len(), opened.found.hard), (0, 40, hard(3)));
     persist(&mut opened, 40, 3);
 }
+
+#[test]
+fn a_start_with_little_memory_loads_only_the_entries_that_it_needs() {
+    let five_entries = entries(26..=30, 3).iter().map(Entry::weight_bytes).sum();
+    for (applied, is_log_corrupt, first) in [(28, false, 26), (20, false, 21), (20, true, 21), (0, false, 1)] {
+        let (home, mut opened) = with_entries(30);
+        if applied > 0 {
+            persist(&mut opened, applied, 3);
+        }
+        if is_log_corrupt {
+            opened.log.execute("update hard set crc = crc + 1", []).unwrap();
+        }
+        drop(opened);
+        let files = Directory::open(&home.data()).unwrap();
+        let node = raftdeck_replica::storage::open_with_budget(&files, 1, &home::identity(1), five_entries).unwrap();
+        let found = node.groups[0].found.clone();
+        assert_eq!((&found.entries, found.hard), (&entries(first..=30, 3), hard(3)));
+        assert_eq!(found.start.membership.contains(raftdeck_raft::NodeId(17)), first > 17);
+        drop(node);
+        assert_eq!(home.open().found, found);
+    }
+}

@@ -86,6 +86,11 @@ impl Budget {
         (self.log_bytes / self.replicas) as usize
     }
 
+    /// The size at which the log of one replica is compacted.
+    pub fn log_bytes_max(&self) -> usize {
+        2 * self.log_bytes()
+    }
+
     pub fn uncommitted_bytes(&self) -> usize {
         (self.bytes / 32 / self.replicas).max(UNCOMMITTED_BYTES_MIN) as usize
     }

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term};
 use tokio_rusqlite::{
     params,
@@ -138,6 +139,7 @@ pub(super) struct LogRead {
     /// The chain of the beginning is to be taken from the row of its entry. The next entry proves it.
     pub(super) lacks_first_chain: bool,
     pub(super) entries: Vec<Entry>,
+    pub(super) memory: EntryMemory,
     /// The hash chain at each entry.
     pub(super) chains: Vec<Chain>,
     /// The rows of the entries, behind those from before the start that are still there.
@@ -146,7 +148,49 @@ pub(super) struct LogRead {
     pub(super) trouble: Option<String>,
 }
 
+/// Bounds the memory of a log that is being read. The oldest entries are checked, and then *unloaded*: their commands stay on disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct EntryMemory {
+    bytes_max: Option<usize>,
+    bytes: usize,
+    unloaded_entries: usize,
+}
+
 impl LogRead {
+    fn push(&mut self, entry: Entry, chain: Chain, row: EntryRow) {
+        self.memory.bytes += entry.weight_bytes();
+        self.entries.push(entry);
+        self.chains.push(chain);
+        self.rows.push(row);
+        while self.memory.bytes_max.is_some_and(|bytes_max| self.memory.bytes > bytes_max) {
+            let oldest = &mut self.entries[self.memory.unloaded_entries];
+            self.memory.unloaded_entries += 1;
+            self.memory.bytes -= oldest.weight_bytes();
+            if let EntryKind::Command(command) = &mut oldest.kind {
+                *command = Bytes::new();
+            }
+        }
+    }
+
+    pub(super) fn is_unloaded(&self, index: Index) -> bool {
+        self.place(index).is_some_and(|place| place < self.memory.unloaded_entries)
+    }
+
+    /// Where the log would begin after a compaction up to one of its entries.
+    pub(super) fn beginning_after(&self, index: Index) -> Option<Beginning> {
+        let place = self.place(index)?;
+        let membership = newest_membership(&self.beginning, &self.entries[..=place]).clone();
+        let start = LogStart { index, term: self.entries[place].term, membership };
+        Some(Beginning { start, chain: self.chains[place] })
+    }
+
+    /// Reads an unloaded entry again.
+    pub(super) fn load(&self, conn: &Connection, group: GroupId, index: Index) -> Result<Entry, StorageError> {
+        let key = self.place(index).map(|place| self.rows[self.rows.len() - self.entries.len() + place].key);
+        let entry = key.and_then(|key| read_by_key(conn, group, index, key));
+        entry.ok_or_else(|| StorageError::Corrupt(format!("entry {index} cannot be read a second time")))
+    }
+
     /// Whether nothing was ever written to the log.
     pub(super) fn is_untouched(&self) -> bool {
         let empty = self.entries.is_empty() && self.beginning.start.index == Index(0);
@@ -197,12 +241,17 @@ impl LogRead {
     }
 }
 
-/// Reads the log of each group, and makes the tables if there are none.
+/// Reads the log of each group, and makes the tables if there are none. `bytes_max` is for the [`EntryMemory`] of each.
 ///
 /// # Errors
 /// The file is in use, belongs to another node or has another number of groups, or the disk fails. Damage is not an error.
-pub(super) fn read_logs(conn: &mut Connection, groups: usize, wanted: &Identity) -> Result<Vec<LogRead>, StorageError> {
-    let mut common = LogRead::default();
+pub(super) fn read_logs(
+    conn: &mut Connection,
+    groups: usize,
+    wanted: &Identity,
+    bytes_max: Option<usize>,
+) -> Result<Vec<LogRead>, StorageError> {
+    let mut common = LogRead { memory: EntryMemory { bytes_max, ..EntryMemory::default() }, ..LogRead::default() };
     if let Err(error) = prepare(conn, LOG, "FULL") {
         common.note_damage(error)?;
         return Ok(vec![common; groups]);
@@ -505,10 +554,16 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
         return Err(StorageError::Corrupt(format!("entry {expected} does not follow from the one before it")));
     }
     let unknown = || StorageError::Corrupt(format!("entry {expected} is of a kind that cannot be read"));
-    read.entries.push(raw.decode().ok_or_else(unknown)?);
-    read.chains.push(chain);
-    read.rows.push(own);
+    read.push(raw.decode().ok_or_else(unknown)?, chain, own);
     Ok(())
+}
+
+/// Reads the entry of one row. `None` if it is gone or cannot be read.
+pub(super) fn read_by_key(conn: &Connection, group: GroupId, index: Index, key: i64) -> Option<Entry> {
+    let row = conn.first_row("select term, kind, payload, crc from entries where key = ?", [key], |row| row.try_into());
+    let (term, kind, payload, crc): (i64, i64, Vec<u8>, u32) = row.ok()??;
+    let raw = Raw { index, term: Term(term.cast_unsigned()), kind, payload: payload.into() };
+    if raw.checksum(group.0) == crc { raw.decode() } else { None }
 }
 
 #[cfg(test)]

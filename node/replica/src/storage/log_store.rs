@@ -17,7 +17,7 @@ use super::{
     LOG,
     checksum::{Chain, Raw, membership_bytes},
     error::StorageError,
-    log_read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, place, signed, upgrade},
+    log_read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, place, read_by_key, signed, upgrade},
     log_rows::{Row, Rows},
     mark::{LogEnd, Mark},
     transaction::{Database, Transaction},
@@ -177,11 +177,7 @@ impl LogStore {
                 Some(before) => self.rows.archived_key(group, before)?,
                 None => self.rows.key(group, index - start - 1)?,
             };
-            let row = conn
-                .first_row("select term, kind, payload, crc from entries where key = ?", [key], |row| row.try_into());
-            let (term, kind, payload, crc): (i64, i64, Vec<u8>, u32) = row.ok()??;
-            let raw = Raw { index: Index(index), term: Term(term.cast_unsigned()), kind, payload: payload.into() };
-            if raw.checksum(group.0) == crc { raw.decode() } else { None }
+            read_by_key(conn, group, Index(index), key)
         };
         (indexes.start().0..=indexes.end().0).map(read).collect()
     }

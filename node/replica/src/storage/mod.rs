@@ -74,7 +74,7 @@ pub use self::{
     group_files::GroupFiles,
     log_store::{Found, LogStore},
     mark::{FileMark, Mark, MarkFile},
-    opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups},
+    opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups, open_with_budget},
     record::{Record, RowKey},
     retention::general_queues,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},

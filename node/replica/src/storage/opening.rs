@@ -125,18 +125,32 @@ pub(super) struct Plan {
 /// # Errors
 /// The files belong to another node or are in use, or the disk fails. Damage is not an error.
 pub fn open_groups(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
+    open_with_budget(files, groups, identity, usize::MAX)
+}
+
+/// As [`open_groups`], but loads no more than `log_bytes` of each log, unless its state database lacks more. A longer log is compacted.
+///
+/// # Errors
+/// See [`open_groups`].
+pub fn open_with_budget(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+    log_bytes: usize,
+) -> Result<OpenedNode, StorageError> {
     if exists(files, RESTORING)? {
         return Err(StorageError::Replaced("a restore into it has not finished; run `raftdeck restore` again".into()));
     }
-    open_for_restore(files, groups, identity)
+    open_for_restore(files, groups, identity, log_bytes)
 }
 
 pub(super) fn open_for_restore(
     files: &dyn Files,
     groups: usize,
     identity: &Identity,
+    log_bytes: usize,
 ) -> Result<OpenedNode, StorageError> {
-    let opened = open_files(files, groups, identity)?;
+    let opened = open_files(files, groups, identity, log_bytes)?;
     if let Err(error) = generation::record_start(files, &opened.groups[0].found.storage_id, groups) {
         warn!("cannot advance the generation of the data directory: {error}");
     }
@@ -153,11 +167,16 @@ pub fn open(files: &dyn Files, identity: &Identity) -> Result<Opened, StorageErr
     Ok(Opened { log, log_store, state, state_store, found, machine })
 }
 
-fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
+fn open_files(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+    log_bytes: usize,
+) -> Result<OpenedNode, StorageError> {
     let is_new = is_new(files)?;
     let mark = files.mark()?; // Locks the directory.
     write_again(files, groups)?;
-    let (log, reads) = open_log(files, groups, identity, is_new)?;
+    let (log, reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
     let (mark, reading) = Mark::open(mark, groups)?;
     let read = &reads[0];
     let known_id = files.storage_id().map_err(StorageError::io(ID_FILE))?;
@@ -206,6 +225,8 @@ fn open_files(files: &dyn Files, groups: usize, identity: &Identity) -> Result<O
         plan.replaces_log |= plan.lacks_state
             && exists(&GroupFiles { files, group }, &damaged(STATE))?
             && !exists(files, &damaged(LOG))?;
+        plan.compact_unloaded(&reads[at], &states[at]);
+        plan.load_entries(files, log.as_ref(), group, &reads[at])?;
         plans.push(plan);
     }
     if generations.is_old_copy(&id) {
@@ -355,6 +376,7 @@ pub(super) fn open_log(
     groups: usize,
     identity: &Identity,
     is_new: bool,
+    bytes_max: Option<usize>,
 ) -> Result<(Option<Connection>, Vec<LogRead>), StorageError> {
     if !is_new && files.size(LOG).map_err(StorageError::io(LOG))?.is_none() {
         return Ok((None, vec![LogRead { trouble: Some("log.db is missing".into()), ..LogRead::default() }; groups]));
@@ -363,7 +385,7 @@ pub(super) fn open_log(
     // Closing the file would make a checkpoint. A damaged file is put aside as it is, so there must be none.
     let keep = |conn: &Connection, on| conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, on);
     keep(&conn, true).map_err(StorageError::sqlite(LOG))?;
-    let reads = read_logs(&mut conn, groups, identity)?;
+    let reads = read_logs(&mut conn, groups, identity, bytes_max)?;
     if reads.iter().any(|read| read.trouble.is_some()) {
         return Ok((None, reads));
     }
@@ -404,15 +426,21 @@ pub(super) fn plan_group(
         && read.owner.is_some()
         && position.start.index >= read.end().last
     {
-        let conn = files.connect(LOG)?;
-        conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(StorageError::sqlite(LOG))?;
-        match prepare(&conn, LOG, "FULL").and_then(|()| read_after(&conn, group, position.start.clone(), read)) {
+        match connect_to_damaged_log(files).and_then(|conn| read_after(&conn, group, position.start.clone(), read)) {
             Ok(rest) if !rest.entries.is_empty() => return Ok(plan(&rest, mark, state)),
             Err(error) if !error.is_corruption() => return Err(error),
             Ok(_) | Err(_) => {}
         }
     }
     Ok(plan(read, mark, state))
+}
+
+/// The file is to be set aside as it is, so this connection makes no checkpoint.
+fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError> {
+    let conn = files.connect(LOG)?;
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(StorageError::sqlite(LOG))?;
+    prepare(&conn, LOG, "FULL")?;
+    Ok(conn)
 }
 
 /// Decides how to start, by the table at the head of this file.
@@ -488,6 +516,38 @@ impl Plan {
     /// The newest membership in the log.
     pub(super) fn membership(&self) -> &Membership {
         newest_membership(&self.beginning, &self.entries)
+    }
+
+    /// Compacts the entries that did not fit into memory, as far as the state database has applied them.
+    fn compact_unloaded(&mut self, read: &LogRead, state: &State) {
+        let State::Healthy(_, state) = state else { return };
+        let applied = Index(state.machine.applied());
+        let count = self.entries.partition_point(|entry| read.is_unloaded(entry.index) && entry.index <= applied);
+        if let Some(last) = self.entries.drain(..count).next_back() {
+            self.beginning = read.beginning_after(last.index).expect("an unloaded entry is in its log");
+        }
+    }
+
+    /// Loads the entries that are needed although they did not fit.
+    fn load_entries(
+        &mut self,
+        files: &dyn Files,
+        log: Option<&Connection>,
+        group: GroupId,
+        read: &LogRead,
+    ) -> Result<(), StorageError> {
+        let count = self.entries.partition_point(|entry| read.is_unloaded(entry.index));
+        if count == 0 {
+            return Ok(());
+        }
+        let conn = match log {
+            Some(conn) => conn,
+            None => &connect_to_damaged_log(files)?,
+        };
+        for entry in &mut self.entries[..count] {
+            *entry = read.load(conn, group, entry.index)?;
+        }
+        Ok(())
     }
 
     /// Takes over what a stand-in has promised, if the group may not tell the two directories apart.
@@ -600,7 +660,7 @@ fn carry_out_log(
             drop(log);
             put_log_aside(files, reads)?;
             let mut conn = files.connect(LOG)?;
-            read_logs(&mut conn, 1, &owner.identity)?; // Makes the tables.
+            read_logs(&mut conn, 1, &owner.identity, None)?; // Makes the tables.
             (conn, true)
         }
     };
@@ -692,7 +752,7 @@ fn start_anew(
     put_log_aside(files, reads)?;
     let (mark, _) = Mark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
-    read_logs(&mut log, 1, identity)?; // Makes the tables.
+    read_logs(&mut log, 1, identity, None)?; // Makes the tables.
     let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
     write_id_file(files, &owner.storage_id)?;
     let groups = GroupFiles::all(files, groups).map(|files| carry_out_state(&files, &owner, Plan::default(), None));

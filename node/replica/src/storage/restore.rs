@@ -94,7 +94,7 @@ pub fn restore(
     directory.write_at(RESTORING, 0, &[]).and_then(|()| directory.sync(RESTORING)).map_err(&io)?;
     directory.remove_data();
     drop(lock);
-    let opened = open_for_restore(directory, founders.len(), identity)?;
+    let opened = open_for_restore(directory, founders.len(), identity, usize::MAX)?;
     restore_groups(directory, opened, founders, file).inspect_err(|_| directory.clear())?;
     Ok(directory.remove(RESTORING).map_err(io)?)
 }
@@ -193,7 +193,7 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
         return Err(StorageError::Corrupt("the mark cannot be read".into()));
     };
     let identity = owner(files)?;
-    let (_log, reads) = open_log(files, 1, &identity, false)?;
+    let (_log, reads) = open_log(files, 1, &identity, false, None)?;
     let read = &reads[0];
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).unwrap_or_default();
     let state = open_state(files, GroupId::FIRST, &id)?;
@@ -215,7 +215,7 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
 /// The node that a directory belongs to.
 fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
-    match open_log(files, 1, &unknown, false) {
+    match open_log(files, 1, &unknown, false, None) {
         Err(StorageError::OtherNode { found, .. }) => Ok(found),
         Ok((_, mut reads)) => {
             Err(StorageError::Corrupt(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
