@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use raftdeck_machine::{
-    At, Call, DecodeError, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped, decode,
-    encode,
+    At, Call, DecodeError, EpochStart, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped,
+    decode, encode,
 };
-use raftdeck_types::{JobId, LeaseToken};
+use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -119,7 +119,7 @@ impl Service for Jobs {
     /// of the others would be refused anyway.
     fn repeat_reply(&self, kept: &[u8], index: u64) -> Result<Reply, DecodeError> {
         Ok(match decode(kept)? {
-            Kept::Claim(ids) => Reply::Claimed(self.claimed_before(&ids, LeaseToken(index))),
+            Kept::Claim(ids) => Reply::Claimed(self.claimed_before(&ids, self.token_at(index))),
             Kept::Whole(reply) => reply,
         })
     }
@@ -168,6 +168,14 @@ impl Service for Jobs {
     fn begin_new_cluster(&mut self, count: u64) {
         self.next_id.0 += count;
         self.watch_parents_again();
+    }
+
+    fn begin_epoch(&mut self, start: EpochStart) {
+        self.next_id.0 += start.distance_from(self.next_id.0 % JobId::PER_GROUP);
+    }
+
+    fn set_token_offset(&mut self, offset: u64) {
+        self.token_offset = offset;
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {

@@ -85,6 +85,8 @@ pub enum Feature {
     MaxDiscarded,
     /// A job names the one of which it is a retry.
     RetryOf,
+    /// After a recovery, ids, tokens and revisions continue at a number that follows from the time.
+    Epochs,
 }
 
 impl Feature {
@@ -114,7 +116,8 @@ impl Feature {
             | Feature::CertificateRecords
             | Feature::RecordedFiles
             | Feature::MaxDiscarded
-            | Feature::RetryOf => LogFormat(7),
+            | Feature::RetryOf
+            | Feature::Epochs => LogFormat(7),
         }
     }
 }

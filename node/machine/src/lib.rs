@@ -13,6 +13,7 @@
 mod codec;
 mod collections;
 mod command;
+mod epoch;
 mod footprint;
 mod format;
 mod machine;
@@ -26,6 +27,7 @@ pub use self::{
     codec::{DecodeError, decode, decode_record, digest, encode, encode_record},
     collections::{Map, Set, ValueMut},
     command::{Call, Command, Operation},
+    epoch::EpochStart,
     footprint::{Footprint, tree_bytes},
     format::{Feature, LogFormat},
     machine::{Answer, Applied, Changes, Machine, RestoreError},

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::{
     At, Call, Command, DecodeError, Feature, Footprint as _, LastCall, LogFormat, Meta as _, Operation as _, Persisted,
     Service, SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
+    epoch::{self, Epoch, EpochStart},
     format::FormatTable,
     sessions::{CallState, Sessions},
     skipped::{ROW, SkippedTable},
@@ -20,6 +21,7 @@ pub struct Machine<S: Service> {
     now_ms: u64,
     skipped: Tracked<SkippedTable>,
     format: Tracked<FormatTable>,
+    epoch: Tracked<Epoch>,
     sessions: Sessions,
     service: S,
 }
@@ -85,6 +87,12 @@ impl<S: Service> Machine<S> {
             self.skip_time(command.stamp_ms, elapsed_ms);
         }
         self.now_ms = self.now_ms.max(command.stamp_ms);
+        // The entries that a restore or a recovery makes itself have no stamp.
+        if let Some(skipped) = self.epoch().pending_indexes
+            && command.stamp_ms > 0
+        {
+            self.begin_epoch(EpochStart::at(self.now_ms, skipped));
+        }
         let at = At { index, now_ms: self.now_ms };
         let mut events = Vec::new();
         let run = |request: &Call<S::Op>| match request.session {
@@ -101,11 +109,45 @@ impl<S: Service> Machine<S> {
         self.service.leader_changed();
     }
 
-    /// Leaves out the next `count` indexes, and as many ids of the service. For a new cluster that continues from an old state:
-    /// indexes are also tokens and the ids of sessions, and the old cluster may have given these out.
+    /// Leaves out the next `count` indexes, and as many ids of the service. For a state that continues another one
+    /// without an [epoch](Machine::await_epoch): indexes are also tokens and the ids of sessions, which may have been given out.
     pub fn skip(&mut self, count: u64) {
         self.applied += count;
         self.service.begin_new_cluster(count);
+    }
+
+    /// Leaves out the next `count` indexes, and lets the next entry of a leader begin a new epoch of ids and tokens.
+    pub fn await_epoch(&mut self, count: u64) {
+        self.applied += count;
+        self.service.begin_new_cluster(0);
+        self.set_epoch(Epoch {
+            token_offset: self.epoch().token_offset.wrapping_sub(count),
+            pending_indexes: Some(count),
+        });
+    }
+
+    pub fn awaits_epoch(&self) -> bool {
+        self.epoch().pending_indexes.is_some()
+    }
+
+    /// The token of the last entry.
+    pub fn last_token(&self) -> u64 {
+        self.applied.wrapping_add(self.epoch().token_offset)
+    }
+
+    fn begin_epoch(&mut self, start: EpochStart) {
+        let token_offset = self.epoch().token_offset.wrapping_add(start.distance_from(self.last_token()));
+        self.set_epoch(Epoch { token_offset, pending_indexes: None });
+        self.service.begin_epoch(start);
+    }
+
+    fn epoch(&self) -> Epoch {
+        self.epoch.get(&epoch::ROW).copied().unwrap_or_default()
+    }
+
+    fn set_epoch(&mut self, epoch: Epoch) {
+        self.epoch.insert(epoch::ROW, epoch);
+        self.service.set_token_offset(epoch.token_offset);
     }
 
     /// Skips the time up to a stamp that is more than `elapsed_ms` away.
@@ -131,7 +173,7 @@ impl<S: Service> Machine<S> {
     fn run(&mut self, request: &Call<S::Op>, at: At, events: &mut Vec<S::Event>) -> S::Reply {
         let op = &request.op;
         if let Some(owner) = op.opens_session() {
-            let session = SessionId::new(owner, at.index);
+            let session = SessionId::new(owner, self.last_token());
             self.sessions.open(session, self.steady_ms());
             return SessionReply::Opened(session).into();
         }
@@ -190,8 +232,12 @@ impl<S: Service> Machine<S> {
 
     /// As [`Service::overhead_bytes`], with the tables of the machine.
     pub fn overhead_bytes(&self) -> u64 {
-        let Self { applied: _, now_ms: _, skipped, format, sessions, service } = self;
-        skipped.heap_bytes() + format.heap_bytes() + sessions.heap_bytes() + service.overhead_bytes()
+        let Self { applied: _, now_ms: _, skipped, format, epoch, sessions, service } = self;
+        skipped.heap_bytes()
+            + format.heap_bytes()
+            + epoch.heap_bytes()
+            + sessions.heap_bytes()
+            + service.overhead_bytes()
     }
 
     /// See [`Service::take_settings`].
@@ -244,7 +290,8 @@ impl<S: Service> Machine<S> {
 
     /// A hash of everything that replicas must agree on.
     pub fn state_hash(&self) -> u64 {
-        self.service.state_hash(self.now_ms, self.sessions.table.digest().wrapping_add(self.skipped.digest()))
+        let own = self.sessions.table.digest().wrapping_add(self.skipped.digest()).wrapping_add(self.epoch.digest());
+        self.service.state_hash(self.now_ms, own)
     }
 
     /// Takes the changes since the last call, to be written to the state database.
@@ -280,6 +327,7 @@ impl<S: Service> Machine<S> {
         tables.push(&mut self.sessions.table);
         tables.push(&mut self.skipped);
         tables.push(&mut self.format);
+        tables.push(&mut self.epoch);
         tables
     }
 
@@ -304,6 +352,7 @@ impl<S: Service> Machine<S> {
         self.applied = applied;
         self.now_ms = meta.now_ms();
         self.service.set_format(self.format());
+        self.service.set_token_offset(self.epoch().token_offset);
         if let Some(skipped) = self.skipped() {
             self.service.set_skipped(skipped);
         }

@@ -5,7 +5,7 @@ use std::{error::Error, fmt};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Call, DecodeError, LogFormat, Operation, Persisted, SessionId, SessionRefusal, Skipped};
+use crate::{Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, SessionId, SessionRefusal, Skipped};
 
 /// A deterministic service, driven by the replicated log.
 ///
@@ -98,6 +98,12 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Prepares an empty or a restored state for a new cluster, and leaves out `count` ids. See
     /// [`Machine::skip`](crate::Machine::skip).
     fn begin_new_cluster(&mut self, _count: u64) {}
+
+    /// Raises the counters from which ids come. See [`Machine::await_epoch`](crate::Machine::await_epoch).
+    fn begin_epoch(&mut self, _start: EpochStart) {}
+
+    /// From now on, a token is the index of its entry plus this wrapping offset.
+    fn set_token_offset(&mut self, _offset: u64) {}
 
     /// A hash of everything that replicas must agree on, with that of the machine mixed in.
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64;

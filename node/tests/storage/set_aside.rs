@@ -131,6 +131,7 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
         unchecked_user: None,
         file_settings: None,
         row: None,
+        has_epochs: true,
     };
     let files = GroupFiles { files, group };
     recovery::install(&mut opened.state, &files, &opened.state_store, &order, Before::of(&raft, Index(0)))

@@ -29,7 +29,7 @@ impl JobId {
     }
 }
 
-/// The fencing token of an attempt: the log index of the claim that gave the lease. A later claim has a greater token,
+/// The fencing token of an attempt: it follows from the log index of the claim. A later claim has a greater token,
 /// so a worker whose lease expired can be distinguished from the one that has the job now.
 ///
 /// One claim may lease many jobs under one token; a lease is named by job and token together.

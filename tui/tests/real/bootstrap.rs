@@ -132,7 +132,7 @@ async fn a_lost_group_waits_for_the_operator_and_gives_no_id_again() {
     assert_eq!(json(&cluster, &format!("recover {holder} --set-aside"))["set_aside"][1]["live_jobs"], 1);
     assert_eq!(json(&cluster, &format!("recover {holder} --set-aside --group 2 --accept-data-loss"))["generation"], 2);
     has(&cluster, new, "new");
-    assert!(submit(&cluster, 2, "newer") > new + 1_000_000_000);
+    assert!(submit(&cluster, 2, "newer") > new + 1);
 }
 
 #[tokio::test]

@@ -149,12 +149,12 @@ impl Job {
     }
 
     /// available -> running
-    pub(crate) fn claim(&mut self, worker: &str, lease_ms: u64, steady_ms: u64, at: At) {
+    pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: u64, steady_ms: u64, at: At) {
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
         self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
         self.lease = Some(Box::new(ActiveLease {
-            token: LeaseToken(at.index),
+            token,
             deadline_ms: steady_ms.saturating_add(lease_ms),
             timeout_at_ms: self.timeout_ms.map(|timeout_ms| steady_ms.saturating_add(timeout_ms)),
             claimed_at_ms: at.now_ms,

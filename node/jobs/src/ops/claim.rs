@@ -202,8 +202,9 @@ impl Jobs {
     fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
         self.count_start(id, at.now_ms);
         let steady_ms = self.skipped.to_steady(at.now_ms);
-        let job = self.change(id, at, |job| job.claim(&claim.worker, claim.lease_ms, steady_ms, at));
-        claimed(self, &job, LeaseToken(at.index)).expect("leased above")
+        let token = self.token_at(at.index);
+        let job = self.change(id, at, |job| job.claim(&claim.worker, token, claim.lease_ms, steady_ms, at));
+        claimed(self, &job, token).expect("leased above")
     }
 
     /// The jobs of an earlier claim that are still leased under its token.

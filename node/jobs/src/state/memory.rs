@@ -37,7 +37,7 @@ footprint!(
         deleted,
         expiries,
     },
-    fixed { bounds, next_id, finish_seq, skipped, format, changed_bytes, finished_digest, backpressure }
+    fixed { bounds, next_id, finish_seq, skipped, format, token_offset, changed_bytes, finished_digest, backpressure }
 );
 
 impl Jobs {

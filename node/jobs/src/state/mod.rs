@@ -33,7 +33,7 @@ pub(crate) mod workers;
 use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_machine::{At, Feature, LogFormat, Map, Skipped, Tracked};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LeaseToken, Name};
 
 use self::{
     backpressure::Backpressure,
@@ -79,6 +79,7 @@ pub struct Jobs {
     /// Leases, attempts, registrations and idempotency keys run by steady time.
     pub(crate) skipped: Skipped,
     pub(crate) format: LogFormat,
+    pub(crate) token_offset: u64,
     /// See [`raftdeck_machine::Service::changed_bytes`]. It differs between replicas.
     pub(crate) changed_bytes: u64,
 
@@ -135,6 +136,7 @@ impl Jobs {
             finish_seq: 0,
             skipped: Skipped::default(),
             format: LogFormat::default(),
+            token_offset: 0,
             changed_bytes: 0,
             live: Live::default(),
             finished: Map::default(),
@@ -423,8 +425,13 @@ impl Jobs {
         self.lines.iter()
     }
 
+    /// The fencing token of a claim in the entry at this index.
+    pub fn token_at(&self, index: u64) -> LeaseToken {
+        LeaseToken(index.wrapping_add(self.token_offset))
+    }
+
     /// Whether a job with this id was ever submitted.
-    pub(crate) fn was_made(&self, id: JobId) -> bool {
+    pub fn was_made(&self, id: JobId) -> bool {
         id >= JobId(1) && id < self.next_id
     }
 }

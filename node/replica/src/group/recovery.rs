@@ -45,6 +45,8 @@ pub struct Order {
     /// The group's row in the node's table. The new generation begins with it, because a restart can take that table back to
     /// before the recovery, and the reconciler would then complete a move that the recovery has cancelled.
     pub row: Option<Group>,
+    /// All nodes know epochs, as the format of group 1 shows. The state of a group that begins empty has no format.
+    pub has_epochs: bool,
 }
 
 impl Order {
@@ -110,7 +112,12 @@ impl Order {
         ops.extend(self.file_settings.as_ref().and_then(|file| settings_kept(placement, file)));
         apply(machine, ops);
         let steps = u64::from(generation - before);
-        machine.skip(steps * PER_GENERATION);
+        let skipped = steps * PER_GENERATION;
+        if self.has_epochs || machine.format().has(Feature::Epochs) {
+            machine.await_epoch(skipped);
+        } else {
+            machine.skip(skipped);
+        }
 
         let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::of([node]) };
         if group == GroupId::FIRST {
@@ -200,6 +207,53 @@ mod tests {
     use super::*;
     use crate::storage::new_machine;
 
+    fn order(generation: u32) -> Order {
+        Order {
+            recovery: Recovery { group: GroupId(2), node: NodeId(1), generation, silent: [].into() },
+            source: Source::Replica,
+            unix_ms: 1,
+            is_trial: false,
+            unchecked_user: None,
+            file_settings: None,
+            row: None,
+            has_epochs: true,
+        }
+    }
+
+    /// Submits a job, and returns its id, the last token and the revision.
+    fn numbers_at(machine: &mut Machine, unix_ms: u64) -> [u64; 3] {
+        let submit = raftdeck_jobs::Op::Submit(raftdeck_jobs::Submit::of(vec![raftdeck_jobs::NewJob::default()]));
+        machine.apply(machine.applied() + 1, &Command::of(unix_ms, submit, None));
+        let state = machine.service();
+        let job = state.jobs.live().last().unwrap().id;
+        assert_eq!(job.group(), 2);
+        [job.0, state.jobs.token_at(machine.applied()).0, state.keys.revision().cast_unsigned()]
+    }
+
+    #[test]
+    fn numbers_rise_through_any_order_of_restores_and_recoveries() {
+        for seed in 0..50 {
+            let mut states = vec![new_machine(GroupId(2))];
+            let mut last = [0; 3];
+            for second in 0..12 {
+                let drawn = raftdeck_machine::digest(&(seed, second)) as usize;
+                let mut machine = states[drawn / 2 % states.len()].clone();
+                if drawn.is_multiple_of(2) {
+                    machine.await_epoch(crate::storage::restore::SKIPPED);
+                } else {
+                    let order = order(machine.service().placement.origin().generation + 1);
+                    order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
+                }
+                states.push(machine.clone());
+                let unix_ms = 1_800_000_000_000 + 1_000 * second;
+                let first = numbers_at(&mut machine, unix_ms);
+                assert!(first.iter().zip(last).all(|(new, old)| *new > old), "seed {seed}: {first:?} after {last:?}");
+                states.push(machine.clone());
+                last = numbers_at(&mut machine, unix_ms);
+            }
+        }
+    }
+
     #[test]
     fn a_recovered_group_no_longer_follows_the_move_that_was_under_way() {
         let group = GroupId(2);
@@ -210,15 +264,7 @@ mod tests {
         let mut machine = new_machine(group);
         apply(&mut machine, vec![Op::Follow(Group { moving, epoch: Epoch(1), ..row.clone() })]);
 
-        let order = Order {
-            recovery: Recovery { group, node, generation: 1, silent: [].into() },
-            source: Source::Replica,
-            unix_ms: 1,
-            is_trial: false,
-            unchecked_user: None,
-            file_settings: None,
-            row: Some(row.clone()),
-        };
+        let order = Order { row: Some(row.clone()), ..order(1) };
         order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
         assert_eq!(machine.service().placement.followed(), Some(&row));
     }

@@ -13,8 +13,8 @@ use raftdeck_access::{
 use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusal};
 use raftdeck_keys::Keys;
 use raftdeck_machine::{
-    At, Call, DecodeError, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply, Skipped,
-    decode, encode,
+    At, Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply,
+    Skipped, decode, encode,
 };
 use raftdeck_placement::Placement;
 use serde::{Deserializer, Serializer};
@@ -401,6 +401,15 @@ impl Service for State {
     fn begin_new_cluster(&mut self, count: u64) {
         self.jobs.begin_new_cluster(count);
         self.keys.skip_revisions(count, self.placement.origin().generation > 0);
+    }
+
+    fn begin_epoch(&mut self, start: EpochStart) {
+        self.jobs.begin_epoch(start);
+        self.keys.skip_revisions(start.distance_from(self.keys.revision().cast_unsigned()), true);
+    }
+
+    fn set_token_offset(&mut self, offset: u64) {
+        self.jobs.set_token_offset(offset);
     }
 
     fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {

@@ -2,7 +2,7 @@
 //! lost its majority.
 //!
 //! The old cluster may still exist, or may have done more than this state shows. So the new cluster has another id, and
-//! the nodes of the two refuse each other's messages. Log indexes and job ids continue [`SKIPPED`] later: whatever lease,
+//! the nodes of the two refuse each other's messages. It begins a new [epoch](Machine::await_epoch): whatever lease,
 //! session or job a client still knows from the old cluster is never taken for one of the new.
 //!
 //! No node starts on the directory of a restore that has not finished, and the next restore empties it.
@@ -37,7 +37,7 @@ use crate::{
     group::{Command, Machine, bootstrap, recovery},
 };
 
-/// Indexes and ids that are left out: more than a cluster gives out in a week.
+/// Indexes that are left out: more than a cluster gives out in a week.
 pub const SKIPPED: u64 = 1_000_000_000;
 
 /// The settings of the new cluster say which jobs are deleted, once it runs.
@@ -160,7 +160,7 @@ fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, Backu
 
 /// Begins an empty log [`SKIPPED`] after the state of a group, with these members.
 fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
-    opened.groups[group.position()].machine.skip(SKIPPED);
+    opened.groups[group.position()].machine.await_epoch(SKIPPED);
     begin_at_state(opened, group, term, members)
 }
 

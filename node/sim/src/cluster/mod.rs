@@ -232,8 +232,9 @@ pub struct Cluster {
     submitted_at: BTreeMap<JobId, Index>,
     /// How often the group was recovered.
     generation: u32,
-    /// The job ids that restores have left out.
-    restored_ids: u64,
+    is_restored: bool,
+    /// The number of jobs with which this generation or restored cluster began.
+    jobs_at_base: u64,
     events: Vec<(u64, ClusterEvent)>,
     events_handled: u64,
     /// The node whose disk was damaged last, and the commit index at that time.
@@ -289,7 +290,8 @@ impl Cluster {
             acknowledged: BTreeSet::new(),
             submitted_at: BTreeMap::new(),
             generation: 0,
-            restored_ids: 0,
+            is_restored: false,
+            jobs_at_base: 0,
             events: Vec::new(),
             events_handled: 0,
             damaged: None,

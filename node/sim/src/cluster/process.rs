@@ -154,7 +154,8 @@ impl Cluster {
     pub(super) fn note_start(&mut self, id: NodeId) -> Result<(), Violation> {
         let replica = self.replica(id).expect("the node is up");
         let (log_ms, start) = (replica.machine().now_ms(), replica.raft().log().start().clone());
-        self.note_generation(replica.machine().service().placement.origin().generation, &start);
+        let state = replica.machine().service();
+        self.note_generation(state.placement.origin().generation, &start, state.jobs.total_counts().total());
         self.inherit_log_time(log_ms);
         self.checks.started(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())
     }

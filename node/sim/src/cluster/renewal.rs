@@ -2,7 +2,10 @@
 //!
 //! Invariant: the new state has every acknowledged job that its source had, and gives out no id again.
 
-use raftdeck_placement::{Lineage, PER_GENERATION};
+use std::collections::BTreeSet;
+
+use raftdeck_jobs::JobId;
+use raftdeck_placement::Lineage;
 use raftdeck_raft::{Index, LogStart, Membership, NodeId};
 use raftdeck_replica::{
     group::{
@@ -10,9 +13,10 @@ use raftdeck_replica::{
         recovery::{Order, Source},
     },
     scheduler::Request,
-    storage::{restore::SKIPPED, set_aside::Tail},
+    storage::set_aside::Tail,
 };
 use raftdeck_shared::groups::job_id_offset;
+use raftdeck_types::ordered::Collect as _;
 
 use super::Cluster;
 use crate::violation::Violation;
@@ -21,6 +25,14 @@ use crate::violation::Violation;
 pub(crate) struct Copy {
     database: Vec<u8>,
     pub(crate) index: u64,
+}
+
+/// What a state must have.
+pub(crate) struct ExpectedJobs {
+    ids: BTreeSet<JobId>,
+    /// The number of jobs with which the generation or the restored cluster began.
+    earlier: u64,
+    is_first_epoch: bool,
 }
 
 impl Cluster {
@@ -33,21 +45,14 @@ impl Cluster {
         self.checks.base().index
     }
 
-    /// Job ids count up from here.
-    pub(crate) fn id_offset(&self) -> u64 {
-        job_id_offset(self.group) + u64::from(self.generation) * PER_GENERATION + self.restored_ids
-    }
-
     /// A replica starts. If it is the first of a generation or of a restored cluster, the invariants begin with it.
-    pub(super) fn note_generation(&mut self, generation: u32, start: &LogStart) {
-        let is_restored = self.restored_ids > 0 && self.base() == Index(0);
+    pub(super) fn note_generation(&mut self, generation: u32, start: &LogStart, jobs: u64) {
+        let is_restored = self.is_restored && self.base() == Index(0);
         if generation > self.generation || is_restored {
             self.generation = generation;
             self.checks.begin_at(start.clone());
             self.damaged_at = Index(0);
-            if start.index.0 % PER_GENERATION < SKIPPED {
-                self.restored_ids = 0; // It began empty.
-            }
+            self.jobs_at_base = jobs;
         }
     }
 
@@ -76,7 +81,7 @@ impl Cluster {
     /// Asks a node to continue the group. Returns whether it does.
     pub(crate) fn recover(&mut self, order: &Order, lineage: &Lineage) -> Result<bool, Violation> {
         let id = order.recovery.node;
-        let (covered, offset) = (self.committed_on(id), self.id_offset());
+        let expected = self.expected_jobs(self.committed_on(id));
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
         let is_idle = up.scheduler.is_disk_idle() && !up.scheduler.is_replacing() && !node.disk_held;
@@ -96,7 +101,7 @@ impl Cluster {
         let replica = self.replica(id).expect("the node is up");
         let is_recovered = replica.raft().origin().generation > before;
         if is_recovered && order.source == Source::Replica {
-            self.has_jobs(id, replica.machine(), offset, covered)?;
+            self.has_jobs(id, replica.machine(), &expected)?;
         }
         Ok(is_recovered)
     }
@@ -108,11 +113,25 @@ impl Cluster {
         shared.map_or(Index(0), |entry| entry.index)
     }
 
-    /// Checks that a state has the jobs that were acknowledged up to an entry.
-    fn has_jobs(&self, node: NodeId, machine: &Machine, offset: u64, up_to: Index) -> Result<(), Violation> {
-        let last = offset + machine.service().jobs.total_counts().total();
-        let lost = self.submitted_at.iter().find(|(job, index)| **index <= up_to && job.0 > last);
-        lost.map_or(Ok(()), |(job, _)| Err(Violation::Lost { job: *job, node }))
+    /// Checks that a state has the jobs that were acknowledged.
+    pub(crate) fn has_jobs(&self, node: NodeId, machine: &Machine, expected: &ExpectedJobs) -> Result<(), Violation> {
+        let jobs = &machine.service().jobs;
+        // Within an epoch, ids have no gaps. So the last one tells how many jobs there must be.
+        let (Some(first), Some(last)) = (expected.ids.first(), expected.ids.last()) else { return Ok(()) };
+        let first = if expected.is_first_epoch { job_id_offset(self.group) + 1 } else { first.0 };
+        let is_counted = jobs.total_counts().total() > expected.earlier + (last.0 - first);
+        if is_counted && jobs.was_made(*last) { Ok(()) } else { Err(Violation::Lost { job: *last, node }) }
+    }
+
+    /// The jobs of this generation that were acknowledged up to an entry.
+    pub(crate) fn expected_jobs(&self, up_to: Index) -> ExpectedJobs {
+        let own = self.submitted_at.iter().filter(|(_, index)| self.base() < **index && **index <= up_to);
+        let mut ids = own.map(|(job, _)| *job).collect_set();
+        let is_first_epoch = self.base() == Index(0);
+        if is_first_epoch && up_to >= self.committed() {
+            ids.extend(self.acknowledged());
+        }
+        ExpectedJobs { ids, earlier: self.jobs_at_base, is_first_epoch }
     }
 
     /// Copies the group from a replica that has all committed entries, if there is one whose disk works.
@@ -136,7 +155,8 @@ impl Cluster {
         indexes: &[u64],
         members: impl Fn(NodeId) -> Membership,
     ) -> Result<(), Violation> {
-        (self.now_us, self.restored_ids) = (old.now_us, old.restored_ids + SKIPPED);
+        self.now_us = old.now_us;
+        self.is_restored = true;
         self.queue.clear();
         self.submitted_at.clone_from(&old.submitted_at);
         for id in self.ids().into_iter().filter(|id| !members(*id).voters.is_empty()) {
@@ -144,8 +164,13 @@ impl Cluster {
             let disk = &mut self.nodes.get_mut(&id).expect("the node exists").disk;
             disk.restore(&copy.database, (self.group, indexes), members(id)).map_err(|e| failed(e.to_string()))?;
             let started = disk.start().map_err(|error| failed(error.to_string()))?;
-            old.has_jobs(id, &started.machine, old.id_offset(), old.committed())?;
-            self.note_generation(started.machine.service().placement.origin().generation, &started.restart.start);
+            old.has_jobs(id, &started.machine, &old.expected_jobs(old.committed()))?;
+            let state = started.machine.service();
+            self.note_generation(
+                state.placement.origin().generation,
+                &started.restart.start,
+                state.jobs.total_counts().total(),
+            );
         }
         Ok(())
     }

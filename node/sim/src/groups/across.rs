@@ -20,7 +20,6 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::{Applied, Event, Machine, Ticket};
-use raftdeck_shared::groups::job_id_offset;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
@@ -39,9 +38,6 @@ const CHILD: &str = "child";
 
 /// Time after which a sender gives a delivery up.
 const DELIVERY_MS: u64 = 1_500;
-
-/// A restored or recovered group skips at least so many ids.
-const SKIPPED: u64 = 1_000_000_000;
 
 /// A leader: the place of its group, its node and its term.
 type Leader = (usize, NodeId, Term);
@@ -540,11 +536,7 @@ fn completed(group: &Cluster, node: NodeId, mut lookup: Lookup) -> Option<Lookup
 
 /// Whether a group was restored or recovered, and so may have lost what it had acknowledged.
 fn has_skipped(groups: &[Cluster]) -> bool {
-    groups.iter().any(|group| machines(group).any(|jobs| has_skipped_ids(jobs, group.group().0)))
-}
-
-fn has_skipped_ids(jobs: &Jobs, group: u64) -> bool {
-    jobs.look_up(JobId(job_id_offset(GroupId(group)) + SKIPPED), 0).parent() != Parent::Unknown
+    groups.iter().any(|group| group.base().0 > 0)
 }
 
 fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {

@@ -134,5 +134,6 @@ fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Res
         unchecked_user: None,
         file_settings: None,
         row: None,
+        has_epochs: true,
     }))
 }

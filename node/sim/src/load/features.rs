@@ -255,7 +255,8 @@ impl Features {
                 invariant("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
                 // A worker that has not registered again is forgotten, and takes jobs like any other.
                 let is_known = jobs.workers().any(|(name, ..)| name == lease.worker);
-                let is_quiet = is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token.0 > *index);
+                let is_quiet =
+                    is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token > jobs.token_at(*index));
                 invariant("a quiet worker gets no job", !is_quiet)?;
             }
         }

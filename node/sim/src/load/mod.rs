@@ -55,7 +55,7 @@ pub(crate) struct Workload {
     /// The leases in each request.
     shown: BTreeMap<Ticket, Vec<(JobId, LeaseToken)>>,
     /// All leases that any worker got, by job.
-    claimed: BTreeMap<JobId, BTreeSet<LeaseToken>>,
+    claimed: BTreeMap<JobId, BTreeMap<LeaseToken, Index>>,
     /// Accepted reports of workers, by job: the lease, and the index of the report.
     settled: BTreeMap<JobId, Vec<(LeaseToken, Index)>>,
     /// The leases under which a step was recorded. It has the token as its name.
@@ -303,7 +303,7 @@ impl Workload {
         let mut touched = BTreeSet::new();
         if let Reply::Claimed(jobs) = &applied.reply {
             for job in jobs {
-                self.claimed.entry(job.id).or_default().insert(job.token);
+                self.claimed.entry(job.id).or_default().insert(job.token, applied.index);
                 touched.insert(job.id);
                 let mut reported = self.reported.range((job.id, LeaseToken(0))..(job.id, job.token));
                 if let Some((_, lost)) = reported.find(|(_, token)| !job.steps.contains_key(token.to_string().as_str()))
@@ -346,8 +346,8 @@ impl Workload {
         for job in touched {
             let (Some(claimed), Some(settled)) = (self.claimed.get(&job), self.settled.get(&job)) else { continue };
             for (token, index) in settled.iter().copied() {
-                let newer = claimed.range(LeaseToken(token.0 + 1)..LeaseToken(index.0)).next();
-                if let Some(newer) = newer.copied() {
+                let newer = claimed.range(LeaseToken(token.0 + 1)..).find(|(_, claimed_at)| **claimed_at < index);
+                if let Some((&newer, _)) = newer {
                     return Err(Violation::StaleLease { job, token, newer, index });
                 }
             }

@@ -18,10 +18,7 @@ impl Cluster {
             let machine = self.replica(id).expect("all nodes are up").machine();
             Workload::done_once(id, machine)?;
             Operator::fired_once(id, machine)?;
-            let kept = machine.service().jobs.total_counts().total();
-            if let Some(job) = self.acknowledged().iter().find(|job| job.0 > self.id_offset() + kept) {
-                return Err(Violation::Lost { job: *job, node: id });
-            }
+            self.has_jobs(id, machine, &self.expected_jobs(self.committed()))?;
         }
         Ok(())
     }

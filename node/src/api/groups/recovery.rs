@@ -1,6 +1,7 @@
 //! The two steps by which an operator continues a group that has lost its quorum. [`raftdeck_replica::group::recovery`] decides.
 
 use raftdeck_host::clock::wall_ms;
+use raftdeck_machine::Feature;
 use raftdeck_placement::Recovery;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{
@@ -48,8 +49,18 @@ impl GroupsService {
         let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
         let unchecked_user = if has_users { None } else { caller.principal.user().map(ToString::to_string) };
         let file_settings = Some(self.context.config.borrow().file_settings());
-        let order =
-            Order { recovery, source, unix_ms: wall_ms(), is_trial: request.trial, unchecked_user, file_settings, row };
+        let has_epochs = self.context.handle.query(|first, _| first.machine().format().has(Feature::Epochs)).await;
+        let has_epochs = has_epochs.map_err(|error| refused(&self.context, &error))?;
+        let order = Order {
+            recovery,
+            source,
+            unix_ms: wall_ms(),
+            is_trial: request.trial,
+            unchecked_user,
+            file_settings,
+            row,
+            has_epochs,
+        };
         let kept = handle.recover(order, lineage).await;
         let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
         let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();

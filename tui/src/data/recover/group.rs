@@ -294,7 +294,7 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
             };
             lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
         }
-        lines.extend(is_done.then(|| "  make a new backup now: an older one would give out lower tokens".into()));
+        lines.extend(is_done.then(|| "  make a new backup now".into()));
         lines.join("\n")
     })
 }

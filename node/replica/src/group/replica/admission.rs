@@ -133,13 +133,13 @@ impl Replica {
         Ok(if gets_nothing { Admitted::GetsNothing } else { Admitted::ToLog })
     }
 
-    /// A token is the log index of its claim. Once that entry is applied, the lease is either live, with a known owner, or over for
+    /// A token follows from the log index of its claim. Once that entry is applied, the lease is either live, with a known owner, or over for
     /// good. Before that its owner is unknown, and a user could have guessed the token.
     fn check_leases(&self, call: &Call) -> Result<(), Refused> {
         let (Some(op), Some(user)) = (call.op.as_jobs(), &call.user) else { return Ok(()) };
         let machine = &self.machine;
         for lease in op.leases() {
-            if lease.token.0 > machine.applied() {
+            if lease.token.0 > machine.last_token() {
                 return Err(Refused::AskAgain(format!("no lease has the token {} yet", lease.token.0)));
             }
             if machine.service().jobs.is_foreign(lease, user) {

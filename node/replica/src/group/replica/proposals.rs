@@ -68,6 +68,7 @@ impl Replica {
             && self.tick_in_flight.is_none()
             && !proposals.iter().any(Proposal::is_tick)
             && (self.comparison.is_behind(Index(self.machine.applied()))
+                || self.machine.awaits_epoch()
                 || self.machine.service().next_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms)))
     }
 
