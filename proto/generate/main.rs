@@ -25,6 +25,8 @@ const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the re
 /// released trait still compiles.
 const ADDED_CALLS: &[&str] = &[
     "record_backup",
+    "end_hold",
+    "read_tail",
     "search_audit",
     "reload",
     "find_keys",
@@ -107,6 +109,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("MemberAddress.etcd", "String::is_empty"),
         ("MemberAddress.http", "String::is_empty"),
         ("MemberAddress.moved", "std::ops::Not::not"),
+        ("RecoverRequest.log_node", "Option::is_none"),
         ("Problem.resource", "String::is_empty"),
         ("ChangeScheduleRequest.run", "std::ops::Not::not"),
         ("OperatorRequest.config_change", "String::is_empty"),

@@ -152,6 +152,7 @@ impl ConfigSources {
             handlers: self.file.handlers.keys().cloned().collect(),
             version: self.version.applied,
             agreed_version: self.version.agreed,
+            finished_bytes_max: 0,
         }
     }
 

@@ -52,6 +52,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Groups/CheckPlace"
         | "/raftdeck.v1.Admin/TransferLeadership"
         | "/raftdeck.v1.Admin/Snapshot"
+        | "/raftdeck.v1.Admin/EndHold"
         | "/raftdeck.v1.Admin/Reload"
         | "/raftdeck.v1.Admin/HealFaults" => OPERATORS,
         "/raftdeck.v1.Admin/AddMember"
@@ -67,6 +68,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
 
         "/raftdeck.v1.Peer/Exchange"
         | "/raftdeck.v1.Jobs/Keys"
+        | "/raftdeck.v1.Admin/ReadTail"
         | "/raftdeck.v1.Groups/Deliver"
         | "/raftdeck.v1.Groups/Forward"
         | "/raftdeck.v1.Groups/ForwardCalls" => return Some(Callers::Nodes),

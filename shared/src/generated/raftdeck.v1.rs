@@ -1146,7 +1146,7 @@ pub struct AwaitJobsReply {
 pub struct ClaimedJob {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// fencing token: the log index of this claim
+    /// fencing token: the log index of this claim, or far above it after a restore or recovery
     #[prost(uint64, tag = "2")]
     pub token: u64,
     #[prost(uint32, tag = "3")]
@@ -3625,6 +3625,10 @@ pub struct RecoverRequest {
     /// for `Recover`: only checks the source, and changes nothing
     #[prost(bool, tag = "6")]
     pub trial: bool,
+    /// a node without its state, whose longer log is used too
+    #[prost(uint64, optional, tag = "9")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_node: ::core::option::Option<u64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -3636,9 +3640,12 @@ pub struct RecoverReply {
     /// how many jobs are left out because they cannot be read
     #[prost(uint64, tag = "2")]
     pub corrupt_jobs: u64,
-    /// the first 1,000 of them
+    /// the first 1,000 of them, as far as their ids can be read
     #[prost(uint64, repeated, tag = "3")]
     pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
+    /// the other tables that may lack rows
+    #[prost(string, repeated, tag = "6")]
+    pub corrupt_tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// After a move by hand, the controller restores the balance with other groups if it can.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -4257,6 +4264,9 @@ pub struct NodeConfig {
     /// the same for the settings on which the files have agreed
     #[prost(uint64, tag = "70")]
     pub agreed_version: u64,
+    /// the share of its disk for finished jobs, if no setting names one; 0 if unknown
+    #[prost(uint64, tag = "73")]
+    pub finished_bytes_max: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HelloReply {
@@ -6763,6 +6773,36 @@ pub struct BackupRequest {
     /// Only with `with_log`: a corrupt job is left out. Without this, the call fails with DATA_LOSS.
     #[prost(bool, tag = "3")]
     pub without_corrupt_jobs: bool,
+    /// only with `with_log`: as in RecoverRequest
+    #[prost(uint64, optional, tag = "6")]
+    pub log_node: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndHoldRequest {
+    /// only tells whether the group is held
+    #[prost(bool, tag = "1")]
+    pub trial: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndHoldReply {
+    #[prost(bool, tag = "1")]
+    pub was_held: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadTailRequest {
+    /// if the log begins later, the reply does too
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadTailReply {
+    #[prost(uint64, tag = "1")]
+    pub prev_index: u64,
+    #[prost(uint64, tag = "2")]
+    pub prev_term: u64,
+    /// about 2 MiB; none at the end of the log
+    #[prost(message, repeated, tag = "3")]
+    pub entries: ::prost::alloc::vec::Vec<LogEntry>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordBackupRequest {}
@@ -6832,9 +6872,12 @@ pub struct BackupHeader {
     /// how many jobs were left out because they cannot be read
     #[prost(uint64, tag = "16")]
     pub corrupt_jobs: u64,
-    /// the first 1,000 of them
+    /// the first 1,000 of them, as far as their ids can be read
     #[prost(uint64, repeated, tag = "17")]
     pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
+    /// the other tables that may lack rows
+    #[prost(string, repeated, tag = "21")]
+    pub corrupt_tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// changes when the group starts empty or is recovered; 0 if unknown
     #[prost(uint64, tag = "18")]
     pub origin: u64,
@@ -7432,6 +7475,20 @@ pub mod admin_client {
         ) -> std::result::Result<tonic::Response<super::SnapshotReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Snapshot", request.into_request()).await
         }
+        /// Lets a group that was restored with a hold begin to work. Its leader answers.
+        pub async fn end_hold(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndHoldRequest>,
+        ) -> std::result::Result<tonic::Response<super::EndHoldReply>, tonic::Status> {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/EndHold", request.into_request()).await
+        }
+        /// Only between nodes: entries of this node's log, committed or not, for a node that salvages the group.
+        pub async fn read_tail(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadTailRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReadTailReply>, tonic::Status> {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/ReadTail", request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7584,6 +7641,20 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::SnapshotReply>, tonic::Status>;
+        /// Lets a group that was restored with a hold begin to work. Its leader answers.
+        async fn end_hold(
+            &self,
+            request: tonic::Request<super::EndHoldRequest>,
+        ) -> std::result::Result<tonic::Response<super::EndHoldReply>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
+        /// Only between nodes: entries of this node's log, committed or not, for a node that salvages the group.
+        async fn read_tail(
+            &self,
+            request: tonic::Request<super::ReadTailRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReadTailReply>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
     }
     #[derive(Debug)]
     pub struct AdminServer<T> {
@@ -7822,6 +7893,14 @@ pub mod admin_server {
                 }
                 "/raftdeck.v1.Admin/Snapshot" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::snapshot(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Admin/EndHold" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::end_hold(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Admin/ReadTail" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::read_tail(service, request))
                         .serve(unary, req)
                 }
                 _ => {

@@ -383,7 +383,12 @@ fn replicas(view: &View) -> Vec<Source> {
     let sources = asked.into_iter().map(|(row, status, without_corrupt_jobs)| Source {
         name: row.name(),
         api: row.member.api.clone(),
-        request: BackupRequest { min_index: status.commit.max(1), with_log: true, without_corrupt_jobs },
+        request: BackupRequest {
+            min_index: status.commit.max(1),
+            with_log: true,
+            without_corrupt_jobs,
+            log_node: None,
+        },
     });
     sources.collect()
 }

@@ -83,7 +83,7 @@ impl Backup {
     }
 
     async fn make_and_send(&self, request: BackupRequest) -> Result<(), Status> {
-        let BackupRequest { min_index, with_log, without_corrupt_jobs } = request;
+        let BackupRequest { min_index, with_log, without_corrupt_jobs, .. } = request;
         let mut replica_state = self.context.handle.replica_state();
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()

@@ -64,6 +64,11 @@ impl GroupsService {
         let kept = handle.recover(order, lineage).await;
         let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
         let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
-        Ok(RecoverReply { last: last.0, corrupt_jobs: corrupt_jobs.len() as u64, corrupt_ids })
+        Ok(RecoverReply {
+            last: last.0,
+            corrupt_jobs: corrupt_jobs.len() as u64,
+            corrupt_ids,
+            corrupt_tables: Vec::new(),
+        })
     }
 }

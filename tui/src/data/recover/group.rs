@@ -167,8 +167,15 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
     };
     let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
     let answering = view.statuses().map(|status| status.node).collect();
-    let request =
-        RecoverRequest { group: number, node: status.node, generation, source: source.into(), answering, trial: false };
+    let request = RecoverRequest {
+        group: number,
+        node: status.node,
+        generation,
+        source: source.into(),
+        answering,
+        trial: false,
+        log_node: None,
+    };
     // A replica that answers, is whole, and has no more than this one hides nothing.
     let is_covered = |node: u64| {
         let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && end(its) <= end(own);
@@ -236,7 +243,7 @@ async fn until(
 
 /// Prints what the group continues with, and what may be missing.
 fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<(), Failure> {
-    let RecoverReply { last, corrupt_jobs, corrupt_ids } = kept;
+    let RecoverReply { last, corrupt_jobs, corrupt_ids, .. } = kept;
     let Plan { request, name, own, lost, passed_over, .. } = plan;
     let (group, source) = (request.group, request.source());
     let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
