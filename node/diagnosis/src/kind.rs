@@ -171,14 +171,14 @@ const DESCRIPTIONS: &[Description] = &[
         name: "low_disk",
         severity: Severity::Critical,
         hint: "purge jobs or free space",
-        advice: "delete other files on its disk, lower keep_finished, or enlarge the disk",
+        advice: "delete other files on its disk, set or lower keep_finished_mb, or enlarge the disk",
     },
     Description {
         kind: Kind::DiskFilling,
         name: "disk_filling",
         severity: Severity::Warning,
         hint: "find what grows",
-        advice: "find what grows on the disk, or enlarge it",
+        advice: "find what grows on the disk, set or lower keep_finished_mb, or enlarge the disk",
     },
     Description {
         kind: Kind::SlowDisk,

@@ -112,6 +112,9 @@ impl<'a> Field<'a> {
 
     fn feature(&self) -> Feature {
         match self {
+            Field::TrimExpiries(all) if all.iter().any(|expiry| matches!(expiry.queues, Queues::CompletedIn(_))) => {
+                Feature::RetentionBytes
+            }
             Field::TrimExpiries(_) => Feature::LoggedRetention,
             Field::MaxWait(_) => Feature::MaxWait,
             Field::MaxDiscarded(_) => Feature::MaxDiscarded,

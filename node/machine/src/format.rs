@@ -87,6 +87,8 @@ pub enum Feature {
     RetryOf,
     /// After a recovery, ids, tokens and revisions continue at a number that follows from the time.
     Epochs,
+    /// Retention has a bound in bytes, and can delete completed jobs alone.
+    RetentionBytes,
 }
 
 impl Feature {
@@ -117,12 +119,16 @@ impl Feature {
             | Feature::RecordedFiles
             | Feature::MaxDiscarded
             | Feature::RetryOf
-            | Feature::Epochs => LogFormat(7),
+            | Feature::Epochs
+            | Feature::RetentionBytes => LogFormat(7),
         }
     }
 }
 
-/// Has one row from format 5 on. Format 4 has none: it begins with the first skipped time.
+/// The row of the format with which a new log began, from [`Feature::RetentionBytes`] on.
+pub(crate) const FIRST_FORMAT_ROW: u64 = 2;
+
+/// Has a row from format 5 on. Format 4 has none: it begins with the first skipped time.
 #[derive(Clone, Debug)]
 pub(crate) struct FormatTable;
 

@@ -8,7 +8,7 @@ use crate::{
     At, Call, Command, DecodeError, Feature, Footprint as _, LastCall, LogFormat, Meta as _, Operation as _, Persisted,
     Service, SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
     epoch::{self, Epoch, EpochStart},
-    format::FormatTable,
+    format::{FIRST_FORMAT_ROW, FormatTable},
     sessions::{CallState, Sessions},
     skipped::{ROW, SkippedTable},
 };
@@ -186,6 +186,9 @@ impl<S: Service> Machine<S> {
             return SessionReply::Opened(session).into();
         }
         if let Some(format) = op.raises_format().filter(|format| *format > self.format()) {
+            if format.has(Feature::RetentionBytes) && self.format.is_empty() && !self.service.has_history() {
+                self.format.insert(FIRST_FORMAT_ROW, format);
+            }
             self.format.insert(ROW, format);
             self.service.set_format(format);
         }
@@ -267,6 +270,11 @@ impl<S: Service> Machine<S> {
             (None, Some(_)) => Feature::SteadyTime.since(),
             (None, None) => LogFormat::default(),
         }
+    }
+
+    /// Whether the log was new when it got a feature, and not upgraded to it.
+    pub fn began_with(&self, feature: Feature) -> bool {
+        self.format.get(&FIRST_FORMAT_ROW).is_some_and(|first| first.has(feature))
     }
 
     /// Whether this call would run if it were applied now, because neither it nor a later call of its session has run.

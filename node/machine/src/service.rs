@@ -95,6 +95,11 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// The log has reached a format, or the machine is being restored.
     fn set_format(&mut self, _format: LogFormat) {}
 
+    /// Whether it has kept records under an older format, to which the defaults of a new log must not apply.
+    fn has_history(&self) -> bool {
+        false
+    }
+
     /// Prepares an empty or a restored state for a new cluster, and leaves out `count` ids. See
     /// [`Machine::skip`](crate::Machine::skip).
     fn begin_new_cluster(&mut self, _count: u64) {}

@@ -14,13 +14,16 @@ use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_placement::{Placement, RecordedFiles};
 use raftdeck_raft::{Membership, NodeId};
 use raftdeck_shared::{
-    cluster::{ClusterFile, ClusterSettings, JobSettings, QueueSettings, RetentionScope, SettingDifference},
-    wire::NodeConfig,
+    cluster::{ClusterFile, ClusterSettings, JobSettings, NodeEntry, QueueSettings, RetentionScope, SettingDifference},
+    wire::{MB, NodeConfig},
 };
 use raftdeck_types::ordered::Collect as _;
 
 use self::vote::{Agreement, FileVote};
 use crate::group::Guard;
+
+/// Finished jobs get one part in so many of the usable disk. The rest is for a backlog, and for a second state during a snapshot.
+const FINISHED_JOBS_SHARE: u64 = 4;
 
 /// All that a node knows about the configuration of its cluster.
 #[derive(Clone, Debug)]
@@ -34,6 +37,8 @@ pub struct ConfigSources {
     /// The file, with the settings of the log.
     effective: Arc<ClusterFile>,
     peers: BTreeMap<NodeId, Peer>,
+    /// The share of this node's disk for finished jobs; 0 if it is unknown.
+    finished_bytes_max: u64,
 }
 
 /// How often the settings in the log have changed.
@@ -78,7 +83,23 @@ impl ConfigSources {
             version: Version::default(),
             effective,
             peers: BTreeMap::new(),
+            finished_bytes_max: 0,
         }
+    }
+
+    /// Takes the size of this node's disk, less what must stay free. Nodes with the same host are taken to share it.
+    pub fn set_disk(&mut self, own: &NodeEntry, usable_bytes: u64, log_bytes: u64) {
+        let sharing = self.file.nodes.iter().filter(|node| node.api.host() == own.api.host()).count().max(1) as u64;
+        let for_state = (usable_bytes / sharing).saturating_sub(log_bytes);
+        self.finished_bytes_max = (for_state / FINISHED_JOBS_SHARE).max(MB);
+    }
+
+    /// The bound for finished jobs if no setting names one. It fits the median disk, so one node with a wrong volume deletes nothing.
+    pub(crate) fn default_finished_bytes(&self) -> Option<u64> {
+        let of_peers = self.members().map(|peer| peer.report.finished_bytes_max);
+        let mut shares = Vec::from_iter(of_peers.chain([self.finished_bytes_max]).filter(|bytes| *bytes > 0));
+        shares.sort_unstable();
+        shares.get(shares.len() / 2).copied()
     }
 
     pub fn set_file(&mut self, file: Arc<ClusterFile>) {
@@ -152,7 +173,7 @@ impl ConfigSources {
             handlers: self.file.handlers.keys().cloned().collect(),
             version: self.version.applied,
             agreed_version: self.version.agreed,
-            finished_bytes_max: 0,
+            finished_bytes_max: self.finished_bytes_max,
         }
     }
 
@@ -220,6 +241,7 @@ impl ConfigSources {
         if is_unlogged || self.lacks_settings() || self.awaits_agreement() {
             jobs.keep_finished = u64::MAX;
             jobs.keep_finished_days = u32::MAX;
+            jobs.keep_finished_mb = Some(u64::MAX);
             // The queues keep their rules, because another set of them would make storage count all jobs again.
             jobs.queues.values_mut().for_each(|queue| *queue = QueueSettings::default());
         }
@@ -359,6 +381,16 @@ mod tests {
         let mut file = ClusterFile::default();
         file.jobs.keep_finished = jobs;
         ConfigSources::new(Arc::new(file), RetentionScope::Cluster)
+    }
+
+    #[test]
+    fn one_small_disk_does_not_lower_the_bound_for_finished_jobs() {
+        let mut node = ConfigSources { finished_bytes_max: 1, ..keeping(5) };
+        for (peer, bytes) in [(2, 100), (3, 900)] {
+            node.heard(NodeId(peer), Some(NodeConfig { finished_bytes_max: bytes, ..keeping(5).report() }));
+            assert_eq!(node.default_finished_bytes(), Some(100));
+        }
+        assert_eq!(keeping(5).default_finished_bytes(), None);
     }
 
     #[test]

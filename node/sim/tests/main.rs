@@ -8,6 +8,7 @@ mod flushes;
 mod host;
 mod keys;
 mod pitfalls;
+mod retention_bytes;
 mod scenarios;
 mod scheduler;
 mod sessions;

@@ -173,7 +173,11 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         handles.iter().map(Handle::replica_state).collect(),
     ));
     let scope = retention_scope::of_data(&cluster.jobs, &directory, &opened.groups);
-    let config = watch::Sender::new(ConfigSources::new(Arc::clone(&cluster), scope));
+    let mut config = ConfigSources::new(Arc::clone(&cluster), scope);
+    if let Some(usable_bytes) = free_space::usable_bytes(&data, &cluster.disk) {
+        config.set_disk(&node, usable_bytes, budget.log_bytes_max() as u64 * budget.replicas);
+    }
+    let config = watch::Sender::new(config);
     let me = Me {
         config: config.clone(),
         state_bytes_max: budget.state_bytes,

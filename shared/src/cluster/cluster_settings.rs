@@ -137,6 +137,9 @@ impl ClusterSettings {
             ("groups.replace_after_s", groups.replace_after_s.to_string()),
         ];
         let mut values = BTreeMap::from(general.map(|(name, value)| (name.to_owned(), value)));
+        if let Some(mb) = jobs.keep_finished_mb {
+            values.insert("jobs.keep_finished_mb".to_owned(), mb.to_string());
+        }
         for name in jobs.queues.keys() {
             let (count, days) = jobs.of_queue(name);
             values.insert(format!("jobs.queues.{name}.keep_finished"), count.to_string());
@@ -184,11 +187,14 @@ impl ClusterSettings {
                 queues.insert(name.clone(), rule);
             }
         }
+        // A file without a size may mean no limit.
+        let largest_size = || files.iter().try_fold(0, |largest, file| Some(file.jobs.keep_finished_mb?.max(largest)));
         Some(ClusterSettings {
             jobs: JobSettings {
                 keep_finished: vote.on(|file| file.jobs.keep_finished),
                 keep_finished_per: vote.decided(ClusterSettings::retention_scope).or(Some(RetentionScope::Group)),
                 keep_finished_days: vote.on(|file| file.jobs.keep_finished_days),
+                keep_finished_mb: vote.decided(|file| file.jobs.keep_finished_mb).unwrap_or_else(largest_size),
                 queues,
             },
             keys: Keys {

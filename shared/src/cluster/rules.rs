@@ -178,6 +178,9 @@ impl ClusterFile {
             let key = if self.jobs.keep_finished == 0 { "keep_finished" } else { "keep_finished_days" };
             mistakes.add(&["jobs"], &[key], format!("{key} = 0: the result of a job could not be read"));
         }
+        if self.jobs.keep_finished_mb == Some(0) {
+            mistakes.add(&["jobs"], &["keep_finished_mb"], "expected keep_finished_mb of 1 or more, got 0".into());
+        }
         if self.jobs.queues.len() > QUEUE_RULES_MAX {
             mistakes.add(
                 &["jobs"],

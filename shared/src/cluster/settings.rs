@@ -159,6 +159,10 @@ pub struct JobSettings {
     /// A finished job is deleted after this time.
     #[serde(deserialize_with = "super::units::days")]
     pub keep_finished_days: u32,
+    /// The disk space of each node for finished jobs. Beyond it, the oldest completed jobs are deleted first. `None`: a share of the
+    /// disks, or no limit for data from before release 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "super::units::mb")]
+    pub keep_finished_mb: Option<u64>,
     /// Queues whose finished jobs are counted and kept apart from all others.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub queues: BTreeMap<String, QueueSettings>,
@@ -190,6 +194,7 @@ impl Default for JobSettings {
             keep_finished: 1_000_000,
             keep_finished_per: None,
             keep_finished_days: 7,
+            keep_finished_mb: None,
             queues: BTreeMap::new(),
         }
     }

@@ -99,8 +99,7 @@ impl FreeSpace {
     pub fn measure(&self) {
         // The node ends for another reason if its directory is gone.
         let Ok(disk) = statvfs(&self.directory) else { return };
-        let default = || (disk.f_blocks * disk.f_frsize / 100 * LIMIT_PERCENT).clamp(LIMIT_BYTES_MIN, LIMIT_BYTES_MAX);
-        let limit_bytes = self.settings.free_min_mb.map_or_else(default, |mb| mb.saturating_mul(MB));
+        let limit_bytes = limit_bytes(&self.settings, disk.f_blocks * disk.f_frsize);
         let free_bytes = if self.faults.hides_free_space() { 0 } else { disk.f_bavail * disk.f_frsize };
         let now = DiskSpace { free_bytes, limit_bytes };
         let before = std::mem::replace(&mut *self.measured.lock().expect("no holder panics"), now);
@@ -127,6 +126,19 @@ impl FreeSpace {
             self.has_no_reserve.store(true, Ordering::Relaxed);
         }
     }
+}
+
+fn limit_bytes(settings: &DiskSettings, disk_bytes: u64) -> u64 {
+    let default = (disk_bytes / 100 * LIMIT_PERCENT).clamp(LIMIT_BYTES_MIN, LIMIT_BYTES_MAX);
+    settings.free_min_mb.map_or(default, |mb| mb.saturating_mul(MB))
+}
+
+/// The size of the disk with this directory, less the limit and the reserve. `None` if it is unknown or leaves nothing.
+#[must_use]
+pub fn usable_bytes(directory: &Path, settings: &DiskSettings) -> Option<u64> {
+    let disk = statvfs(directory).ok()?;
+    let disk_bytes = disk.f_blocks * disk.f_frsize;
+    Some(disk_bytes.checked_sub(limit_bytes(settings, disk_bytes))?.saturating_sub(RESERVE_BYTES))
 }
 
 fn make_reserve(path: &Path) -> io::Result<()> {

@@ -38,7 +38,14 @@ pub struct Expiry {
 
 impl Footprint for Expiry {
     fn heap_bytes(&self) -> u64 {
-        match &self.queues {
+        self.queues.heap_bytes()
+    }
+}
+
+impl Footprint for Queues {
+    fn heap_bytes(&self) -> u64 {
+        match self {
+            Queues::CompletedIn(queues) => size_of::<Queues>() as u64 + queues.heap_bytes(),
             Queues::Only(name) => name.heap_bytes(),
             Queues::AllBut(names) => tree_bytes::<Name>(names.len()) + names.iter().map(Name::heap_bytes).sum::<u64>(),
         }
@@ -50,13 +57,16 @@ impl Footprint for Expiry {
 pub enum Queues {
     Only(Name),
     AllBut(BTreeSet<Name>),
+    /// Only the completed jobs of these.
+    CompletedIn(Box<Queues>),
 }
 
 impl Queues {
-    pub fn contains(&self, queue: &str) -> bool {
+    pub fn contains(&self, queue: &str, is_completed: bool) -> bool {
         match self {
             Queues::Only(name) => name == queue,
             Queues::AllBut(names) => !names.contains(queue),
+            Queues::CompletedIn(queues) => is_completed && queues.contains(queue, is_completed),
         }
     }
 }

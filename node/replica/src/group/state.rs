@@ -398,6 +398,10 @@ impl Service for State {
         self.keys.set_format(format);
     }
 
+    fn has_history(&self) -> bool {
+        self.jobs.total_counts().finished() > 0
+    }
+
     fn begin_new_cluster(&mut self, count: u64) {
         self.jobs.begin_new_cluster(count);
         self.keys.skip_revisions(count, self.placement.origin().generation > 0);

@@ -58,7 +58,7 @@ impl Budget {
         match self.groups {
             1 => state_bytes,
             _ if group == GroupId::FIRST => keys,
-            groups => (state_bytes - keys) / self.replicas.min(groups - 1).max(held as u64),
+            _ => (state_bytes - keys) / self.replicas_with_jobs().max(held as u64),
         }
     }
 
@@ -79,6 +79,11 @@ impl Budget {
         let settled = |group| Some(&table.groups().get(&group).filter(|row| row.moving.is_none())?.replicas);
         let members = settled(group).filter(|members| members.contains(&own));
         with_loans(share, others.iter().map(|(other, bytes)| (*bytes, members.is_some() && settled(*other) == members)))
+    }
+
+    /// The replicas with jobs that a node has when they are spread evenly. Of several groups, the first has none.
+    pub(super) fn replicas_with_jobs(&self) -> u64 {
+        self.replicas.min(self.groups - 1).max(1)
     }
 
     /// What the log of one replica keeps.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raftdeck_jobs::{Expiry, Op, Trim};
 use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_raft::{GroupId, Index};
-use raftdeck_shared::cluster::JobSettings;
+use raftdeck_shared::{cluster::JobSettings, wire::MB};
 
 use super::context::Context;
 use crate::group::{Call, Input, Ticket};
@@ -80,4 +80,15 @@ impl Retention {
         let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention(basis.format)));
         before != cx.retention_rules
     }
+}
+
+/// The disk space for the finished jobs of this group. An upgraded group has no bound until an operator sets one.
+pub(super) fn finished_bytes_max(cx: &Context) -> Option<u64> {
+    let machine = cx.replica.machine();
+    let of_node = match cx.retention_rules.keep_finished_mb {
+        Some(mb) if machine.format().has(Feature::RetentionBytes) => mb.checked_mul(MB)?,
+        None if machine.began_with(Feature::RetentionBytes) => cx.settings.config.as_ref()?.default_finished_bytes()?,
+        Some(_) | None => return None,
+    };
+    Some(of_node / cx.settings.budget.replicas_with_jobs())
 }

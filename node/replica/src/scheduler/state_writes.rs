@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use raftdeck_raft::Index;
 
-use super::{context::Context, retention::REPEAT_AFTER_MS};
+use super::{
+    context::Context,
+    retention::{REPEAT_AFTER_MS, finished_bytes_max},
+};
 use crate::{
     group::{Changes, Input},
     storage::tasks::StateTask,
@@ -73,6 +76,7 @@ impl StateWrites {
             is_disk_low,
             deleted_bytes_max: cx.settings.compaction.deleted_bytes_max,
             rules: Arc::clone(&cx.retention_rules),
+            finished_bytes_max: finished_bytes_max(cx),
             finds_expired: cx.leads_with_all_entries(),
         })
     }

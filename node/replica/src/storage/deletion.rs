@@ -17,7 +17,7 @@ use tokio_rusqlite::{
 };
 
 use super::{
-    dependents, expiries, payloads, retention,
+    dependents, expiries, finished_bytes, payloads, retention,
     sqlite::delete_rows,
     sqlite::vacuum,
     transaction::{Database, Transaction},
@@ -180,7 +180,7 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
     for expiries::ExpiryCursor { expiry, after_seq } in &mut all {
         let mut sweep = Sweep {
             after_seq: *after_seq,
-            matches: &|queue, _| expiry.queues.contains(queue),
+            matches: &|queue, state| expiry.queues.contains(queue, state == JobState::Completed.number()),
             before_ms: expiry.before_ms.cast_signed(),
             through_seq: expiry.through_seq.cast_signed(),
             surplus: 0,
@@ -210,7 +210,7 @@ fn delete_by_own_rules(
             let trim_ms = if rule.is_general() { trim_ms.unwrap_or(0) } else { 0 };
             let mut sweep = Sweep {
                 after_seq: rule.after_seq,
-                matches: &|queue, _| queues.contains(queue),
+                matches: &|queue, _| queues.contains(queue, false),
                 before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed().max(trim_ms),
                 through_seq: 0,
                 surplus: rule.surplus,
@@ -230,6 +230,7 @@ fn delete_by_own_rules(
 pub(super) fn expired(
     conn: &Connection,
     keep: &JobSettings,
+    bytes_max: Option<u64>,
     meta: &Meta,
     written_jobs: usize,
 ) -> rusqlite::Result<Vec<Expiry>> {
@@ -259,15 +260,19 @@ pub(super) fn expired(
         {
             through_seq = row.get::<_, i64>(0)?.cast_unsigned();
             searched += 1;
-            found += u64::from(queues.contains(row.get_ref(2)?.as_str().unwrap_or_default()));
+            found += u64::from(queues.contains(row.get_ref(2)?.as_str().unwrap_or_default(), false));
         }
         // An entry that deletes nothing still lets the next search begin behind many jobs of other rules.
-        let is_logged =
-            logged.iter().any(|known| known.expiry.queues == queues && known.expiry.through_seq >= through_seq);
-        if (found > 0 || searched >= STEP_JOBS) && !is_logged {
+        if found > 0 || searched >= STEP_JOBS {
             expired.push(Expiry { queues, through_seq, before_ms: 0 });
         }
     }
+    if let Some(bytes_max) = bytes_max {
+        expired.extend(finished_bytes::expired(conn, keep, &logged, bytes_max, SEARCHED_JOBS + 2 * written_jobs)?);
+    }
+    expired.retain(|new| {
+        !logged.iter().any(|known| known.expiry.queues == new.queues && known.expiry.through_seq >= new.through_seq)
+    });
     Ok(expired)
 }
 
@@ -347,6 +352,7 @@ fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()
     if gone.is_empty() {
         return Ok(());
     }
+    finished_bytes::subtract(tx, gone.iter().map(|(seq, _, _)| *seq))?;
     dependents::remove(tx, gone.iter().map(|(_, job, _)| *job))?;
     let jobs = Vec::from_iter(gone.iter().map(|(_, job, _)| *job));
     delete_rows(tx, "finished", jobs.clone())?;

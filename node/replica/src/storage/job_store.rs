@@ -70,12 +70,14 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
             read => records.extend(read?),
         }
         tx.execute("delete from live where id = ?", [id]).map_err(StorageError::sqlite(STATE))?;
-        payloads::delete(tx, vec![id]).map_err(StorageError::sqlite(STATE))?;
     }
     if !corrupt.is_empty() {
         deletion::delete_unread(tx, &corrupt).map_err(StorageError::sqlite(STATE))?;
     }
-    deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))
+    deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))?;
+    // Only the payloads of jobs that were stored as live ones are left.
+    payloads::delete(tx, withdrawn.jobs.iter().map(|id| id.0.cast_signed()).collect())
+        .map_err(StorageError::sqlite(STATE))
 }
 
 fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {

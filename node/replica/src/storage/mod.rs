@@ -35,6 +35,7 @@ pub mod dependents;
 mod directory;
 mod error;
 mod expiries;
+mod finished_bytes;
 mod generation;
 mod group_files;
 mod job_blocks;

@@ -30,7 +30,7 @@ const HAS_PIECES: u8 = 0xC3;
 const PIECES_PER_PAGE: usize = 6;
 
 /// The row ids that each job has for its pieces. It is part of the format.
-const PIECE_IDS_PER_JOB: i64 = 8;
+pub(super) const PIECE_IDS_PER_JOB: i64 = 8;
 
 /// The maximum that a row takes beside its bytes.
 const ROW_OVERHEAD_BYTES: usize = 18;

@@ -45,6 +45,7 @@ pub(super) const KEEP_ALL: JobSettings = JobSettings {
     keep_finished: u64::MAX,
     keep_finished_per: None,
     keep_finished_days: u32::MAX,
+    keep_finished_mb: Some(u64::MAX),
     queues: BTreeMap::new(),
 };
 

@@ -32,7 +32,7 @@ use super::{
     deletion,
     directory::Files,
     error::StorageError,
-    job_blocks, job_store,
+    finished_bytes, job_blocks, job_store,
     sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
     transaction::{Database, Transaction},
 };
@@ -54,6 +54,8 @@ pub struct StateStore {
     storage_id: Arc<str>,
     /// How many finished jobs are kept.
     pub retention: Arc<JobSettings>,
+    /// The disk space that they may take.
+    pub finished_bytes_max: Option<u64>,
     /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
     pub returns_all_pages: bool,
     /// See [`LogCompaction::deleted_bytes_max`].
@@ -320,6 +322,7 @@ impl StateStore {
         StateStore {
             storage_id,
             retention,
+            finished_bytes_max: None,
             returns_all_pages: false,
             deleted_bytes_max: LogCompaction::default().deleted_bytes_max,
             cache_bytes: STATE_CACHE_BYTES_MAX,
@@ -349,10 +352,7 @@ impl StateStore {
         let error = StorageError::sqlite(STATE);
         let tx = Transaction::begin(conn).map_err(&error)?;
         let step = match read_meta(&tx)? {
-            Some(meta) => {
-                deletion::step(&tx, &self.retention, &meta, &[], self.returns_all_pages, self.deleted_bytes_max)
-                    .map_err(&error)?
-            }
+            Some(meta) => self.delete_next(&tx, &meta, &[]).map_err(&error)?,
             None => deletion::Step::default(),
         };
         tx.commit().map_err(&error)?;
@@ -381,18 +381,17 @@ impl StateStore {
         job_store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
-        let step = deletion::step(
-            &tx,
-            &self.retention,
-            &changes.meta,
-            &changes.records.jobs,
-            self.returns_all_pages,
-            self.deleted_bytes_max,
-        )
-        .map_err(&error)?;
+        let step = self.delete_next(&tx, &changes.meta, &changes.records.jobs).map_err(&error)?;
         write_position(&tx, start, false).map_err(&error)?;
         tx.commit().map_err(&error)?;
         Self::return_space(conn, step)
+    }
+
+    fn delete_next(&self, tx: &Transaction<'_>, meta: &Meta, written: &[Arc<Job>]) -> rusqlite::Result<deletion::Step> {
+        let mut step =
+            deletion::step(tx, &self.retention, meta, written, self.returns_all_pages, self.deleted_bytes_max)?;
+        step.has_more |= finished_bytes::count_next(tx, self.finished_bytes_max, written.len())?;
+        Ok(step)
     }
 
     /// The file becomes shorter only with a checkpoint, which SQLite makes when much has been written.
@@ -483,7 +482,8 @@ impl StateStore {
     /// The disk failed.
     pub fn expired(&self, conn: &Connection, written_jobs: usize) -> Result<Vec<raftdeck_jobs::Expiry>, StorageError> {
         let Some(meta) = read_meta(conn)? else { return Ok(Vec::new()) };
-        deletion::expired(conn, &self.retention, &meta, written_jobs).map_err(StorageError::sqlite(STATE))
+        deletion::expired(conn, &self.retention, self.finished_bytes_max, &meta, written_jobs)
+            .map_err(StorageError::sqlite(STATE))
     }
 
     /// The finished jobs under the general rule of retention, with the times of the oldest ones.

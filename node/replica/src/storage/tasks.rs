@@ -68,6 +68,7 @@ pub enum StateTask {
         is_disk_low: bool,
         deleted_bytes_max: usize,
         rules: Arc<JobSettings>,
+        finished_bytes_max: Option<u64>,
         /// Whether to look for jobs that the rules no longer keep, as a leader does.
         finds_expired: bool,
     },
@@ -260,11 +261,12 @@ impl GroupDisk<'_> {
         let GroupDisk { group, files, store, .. } = self;
         let ended = |()| StateDone::Ended;
         match task {
-            StateTask::Write { changes, is_disk_low, deleted_bytes_max, rules, finds_expired } => {
+            StateTask::Write { changes, is_disk_low, deleted_bytes_max, rules, finished_bytes_max, finds_expired } => {
                 let mut store = StateStore::clone(store);
                 store.returns_all_pages = is_disk_low;
                 store.deleted_bytes_max = deleted_bytes_max;
                 store.retention = Arc::clone(&rules);
+                store.finished_bytes_max = finished_bytes_max;
                 let has_more = match changes.as_deref() {
                     Some((changes, start)) => store.write(conn, changes, start)?,
                     None => store.delete_finished(conn)?,

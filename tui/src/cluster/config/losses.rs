@@ -33,6 +33,15 @@ pub(super) async fn warnings(
             Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
         });
     }
+    match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
+        (before, Some(mb)) if before.is_none_or(|before| mb < before) => {
+            warnings.push(format!("finished jobs beyond {mb} MB on a node are deleted"))
+        }
+        (Some(_), None) => {
+            warnings.push("jobs.keep_finished_mb returns to its default, which may delete finished jobs".to_owned())
+        }
+        _ => {}
+    }
     let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);
     // `keep_for_s` replaces `keep_changes` unless it is 0, and a time cannot be compared with a count.
     let may_shrink = match (old_keys.keep_for_s, new_keys.keep_for_s) {

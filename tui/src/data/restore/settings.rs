@@ -93,6 +93,11 @@ pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
             losses.extend((new < old).then_some(Loss::LogCompaction { setting, old, new }));
         }
     }
+    if let (Some(old), Some(new)) = (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb)
+        && new < old
+    {
+        losses.push(Loss::LogCompaction { setting: "keep_finished_mb".to_owned(), old, new });
+    }
     if counts_per_group(old) && !counts_per_group(new) {
         losses.push(Loss::RetentionScope);
     }
