@@ -14,7 +14,7 @@ use crate::{
         watch,
     },
     completions, console,
-    data::{backup, recover, restore},
+    data::{backup, recover, release, restore},
     jobs::{limits, list, load, queues, schedule, submit, workers},
     keys::{self, lock},
     lists::{self, List},
@@ -166,6 +166,10 @@ static LATER: &[Verb] = &[
         "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
     ),
     Verb::change::<share::Remove>("share remove", "Remove the share of a user"),
+    Verb::change::<release::Release>(
+        "release",
+        "Let a cluster that was restored with --hold run its jobs and schedules",
+    ),
     Verb::change::<recover::Recover>(
         "recover",
         "Recover a group or a cluster from a surviving node after the majority is permanently lost",

@@ -44,7 +44,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     ("Members", &["members", "add", "remove", "transfer", "groups", "entries", "drain", "move"]),
     ("Security", &["cert", "certificates", "user", "users", "token", "tokens", "share", "audit"]),
     ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "incidents", "heal", "chaos"]),
-    ("Data", &["backup", "backups", "restore", "recover", "snapshot"]),
+    ("Data", &["backup", "backups", "restore", "release", "recover", "snapshot"]),
     ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),
     ("This program", &["bindings", "completions", "man", "version"]),
 ];

@@ -70,6 +70,7 @@ pub enum Kind {
     HandlersDiffer,
     AddressesDiffer,
     OlderRelease,
+    Held,
     QueueFull,
     NoWorker,
     WorkerLost,
@@ -361,6 +362,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Warning,
         hint: "finish the upgrade",
         advice: "upgrade or start that node",
+    },
+    Description {
+        kind: Kind::Held,
+        name: "held",
+        severity: Severity::Warning,
+        hint: "release it",
+        advice: "when this cluster is to take over the work, run `raftdeck release`",
     },
     Description {
         kind: Kind::QueueFull,

@@ -17,6 +17,9 @@ const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
 /// A group whose leader has lasted so long is stable again.
 const STABLE_MS: u64 = 120_000;
 
+/// The problem of a held group, and the reason why each of its jobs waits.
+pub const HELD: &str = "held since its restore: nothing is claimed, scheduled or deleted";
+
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaSample {
     pub node: u64,
@@ -45,6 +48,7 @@ pub struct ReplicaSample {
     pub refuses_for_disk_of: Option<u64>,
     /// Why no key can be added.
     pub full_store: Option<String>,
+    pub is_held: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -86,6 +90,7 @@ impl ReplicaHistory {
             quorum_at_risk,
             writes_refused,
             full_store,
+            held,
         ];
         let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
         problems.extend(self.frequent_elections(sample));
@@ -145,6 +150,10 @@ fn commits_stalled(sample: &ReplicaSample) -> Option<Problem> {
 fn cut_off(sample: &ReplicaSample) -> Option<Problem> {
     let is_cut_off = sample.is_out_of_touch && sample.term > 0;
     is_cut_off.then(|| Kind::CutOff.problem(sample.node, "cut off: no contact with a leader"))
+}
+
+fn held(sample: &ReplicaSample) -> Option<Problem> {
+    sample.is_held.then(|| Kind::Held.problem(sample.node, HELD))
 }
 
 fn lost_data(sample: &ReplicaSample) -> Option<Problem> {

@@ -89,6 +89,8 @@ pub enum Feature {
     Epochs,
     /// Retention has a bound in bytes, and can delete completed jobs alone.
     RetentionBytes,
+    /// A restored group can be held until an operator releases it.
+    Hold,
 }
 
 impl Feature {
@@ -120,7 +122,8 @@ impl Feature {
             | Feature::MaxDiscarded
             | Feature::RetryOf
             | Feature::Epochs
-            | Feature::RetentionBytes => LogFormat(7),
+            | Feature::RetentionBytes
+            | Feature::Hold => LogFormat(7),
         }
     }
 }

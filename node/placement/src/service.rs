@@ -49,6 +49,8 @@ pub enum Op {
     /// Records [`AgreedSettings`], as TOML.
     Agree(String),
     RecordFiles(RecordedFiles),
+    /// Begins or ends the [hold](Placement::is_held) of any group.
+    Hold(bool),
 }
 
 impl Op {
@@ -58,6 +60,7 @@ impl Op {
             Op::Configure(_) => Feature::StoredConfig.since().0,
             Op::Agree(_) => Feature::LoggedRetention.since().0,
             Op::RecordFiles(_) => Feature::RecordedFiles.since().0,
+            Op::Hold(_) => Feature::Hold.since().0,
             Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_) => 4,
             _ => 3,
         }
@@ -72,6 +75,17 @@ pub struct Placement {
     config: Tracked<StoredConfig>,
     agreed: Tracked<AgreedSettings>,
     files: Tracked<RecordedFiles>,
+    hold: Tracked<HoldTable>,
+}
+
+/// Has a row while the group is held.
+#[derive(Clone, Debug)]
+struct HoldTable;
+
+impl raftdeck_machine::Table for HoldTable {
+    const NAME: &'static str = "hold";
+    type Key = u64;
+    type Value = ();
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -112,6 +126,11 @@ impl Placement {
 
     pub fn origin(&self) -> Origin {
         self.origins.get(&KEY).map(|origins| origins.own).unwrap_or_default()
+    }
+
+    /// Whether the group was restored to be looked at: no job is claimed, scheduled or deleted by retention, and no lease ends.
+    pub fn is_held(&self) -> bool {
+        !self.hold.is_empty()
     }
 
     pub fn config(&self) -> &StoredConfig {
@@ -192,6 +211,14 @@ impl Placement {
                 }
                 return Ok(());
             }
+            Op::Hold(is_held) => {
+                if is_held {
+                    self.hold.insert(KEY, ());
+                } else {
+                    self.hold.remove(&KEY);
+                }
+                return Ok(());
+            }
             Op::RecordFiles(files) => {
                 self.files.insert(KEY, files);
                 return Ok(());
@@ -230,8 +257,8 @@ impl Placement {
         self.origins.get_mut(&KEY).expect("it exists now")
     }
 
-    pub fn persisted(&mut self) -> [&mut dyn Persisted; 5] {
-        [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed, &mut self.files]
+    pub fn persisted(&mut self) -> [&mut dyn Persisted; 6] {
+        [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed, &mut self.files, &mut self.hold]
     }
 
     /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
@@ -241,6 +268,7 @@ impl Placement {
             .wrapping_add(self.config.digest())
             .wrapping_add(self.agreed.digest())
             .wrapping_add(self.files.digest())
+            .wrapping_add(self.hold.digest())
     }
 }
 
@@ -263,6 +291,8 @@ impl fmt::Display for Op {
             Op::Configure(change) => write!(f, "{change}"),
             Op::Agree(_) => f.write_str("take the settings of the files"),
             Op::RecordFiles(_) => f.write_str("record the files of the members"),
+            Op::Hold(true) => f.write_str("hold the group"),
+            Op::Hold(false) => f.write_str("end the hold"),
             Op::Clear => f.write_str("clear the placement"),
             Op::Resume(_) => f.write_str("record the generations"),
             Op::Found(_) => f.write_str("record the origin"),

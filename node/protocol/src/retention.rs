@@ -29,6 +29,9 @@ impl PeerRequest for CountKept {
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
         group.read_barrier(0).await?;
+        if group.read_machine(|machine| machine.service().placement.is_held()).await? {
+            return Ok(Kept::default());
+        }
         let Some(rules) = rules_of_cluster(group) else { return Ok(Kept::default()) };
         group.read_state_db(move |conn, store| store.with_retention(rules.clone()).kept(conn, self.surplus)).await
     }

@@ -20,7 +20,7 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 
 use self::vote::{Agreement, FileVote};
-use crate::group::Guard;
+use crate::group::{Guard, Machine};
 
 /// Finished jobs get one part in so many of the usable disk. The rest is for a backlog, and for a second state during a snapshot.
 const FINISHED_JOBS_SHARE: u64 = 4;
@@ -239,11 +239,16 @@ impl ConfigSources {
         let mut jobs = self.settings().jobs;
         let is_unlogged = self.stored.is_none() && format.has(Feature::LoggedRetention);
         if is_unlogged || self.lacks_settings() || self.awaits_agreement() {
-            jobs.keep_finished = u64::MAX;
-            jobs.keep_finished_days = u32::MAX;
-            jobs.keep_finished_mb = Some(u64::MAX);
-            // The queues keep their rules, because another set of them would make storage count all jobs again.
-            jobs.queues.values_mut().for_each(|queue| *queue = QueueSettings::default());
+            keep_all(&mut jobs);
+        }
+        jobs
+    }
+
+    /// As [`ConfigSources::retention`], for a group that may be held.
+    pub(crate) fn retention_of(&self, machine: &Machine) -> JobSettings {
+        let mut jobs = self.retention(machine.format());
+        if machine.service().placement.is_held() {
+            keep_all(&mut jobs);
         }
         jobs
     }
@@ -282,6 +287,14 @@ impl ConfigSources {
         let (node, settings) = files.iter().copied().find(|&(_, settings)| peers_with(settings) > agreeing)?;
         Some((Reference::FileOf(node), settings))
     }
+}
+
+fn keep_all(jobs: &mut JobSettings) {
+    jobs.keep_finished = u64::MAX;
+    jobs.keep_finished_days = u32::MAX;
+    jobs.keep_finished_mb = Some(u64::MAX);
+    // The queues keep their rules, because another set of them would make storage count all jobs again.
+    jobs.queues.values_mut().for_each(|queue| *queue = QueueSettings::default());
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Ack, Acks, Cancel, Claim, JobId, Lease, NewJob, Op, Submit};
+use raftdeck_jobs::{Ack, Acks, Cancel, Claim, JobId, JobState, NewJob, Op, Submit};
 use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_replica::{
     config::ConfigSources,
@@ -37,6 +37,17 @@ fn bounded_host() -> Host {
     host
 }
 
+fn claim(queue: &str) -> Proposal {
+    Proposal::of(Op::Claim(Claim {
+        worker: "w".into(),
+        queues: vec![queue.into()],
+        handlers: vec!["echo".into()],
+        max_jobs: 1,
+        lease_ms: 60_000,
+        round_robin: false,
+    }))
+}
+
 fn run_jobs(host: &mut Host, count: usize, queue: &str, end: End) -> Vec<JobId> {
     let payload = Vec::from_iter((0..JOB_BYTES / 8).flat_map(|at| raftdeck_machine::digest(&at).to_le_bytes()));
     let new = NewJob { queue: queue.into(), handler: "echo".into(), payload: payload.into(), ..NewJob::default() };
@@ -47,20 +58,9 @@ fn run_jobs(host: &mut Host, count: usize, queue: &str, end: End) -> Vec<JobId> 
         if end == End::Cancelled {
             host.ask(Proposal::of(Op::Cancel(Cancel { job })).into());
         } else if end == End::Completed {
-            let claim = Claim {
-                worker: "w".into(),
-                queues: vec![queue.into()],
-                handlers: vec!["echo".into()],
-                max_jobs: 1,
-                lease_ms: 60_000,
-                round_robin: false,
-            };
-            host.ask(Proposal::of(Op::Claim(claim)).into());
+            host.ask(claim(queue).into());
             let token = host.scheduler.replica().machine().service().jobs.token_at(host.last_entry());
-            host.ask(
-                Proposal::of(Op::Ack(Acks { acks: vec![Ack { lease: Lease { job, token }, result: "".into() }] }))
-                    .into(),
-            );
+            host.ask(Proposal::of(Op::Ack(Acks { acks: vec![Ack { job, token, result: "".into() }] })).into());
         }
         ids.push(job);
         for _ in 0..2 {
@@ -97,6 +97,29 @@ fn completed_jobs_go_first_and_unfinished_ones_never() {
     assert!(kept(host, &newest) >= 5, "results can still be read");
     assert!((46..=49).contains(&(kept(host, &flood) + kept(host, &newest))));
     StateStore::check_all(&host.opened.state).unwrap();
+}
+
+#[test]
+fn a_held_group_claims_schedules_and_deletes_nothing() {
+    let host = &mut bounded_host();
+    let state_of = |host: &Host, job| host.scheduler.replica().machine().service().jobs.job(JobId(job)).unwrap().state;
+    host.ask(Proposal::of(raftdeck_placement::Op::Hold(true)).into());
+    let jobs =
+        [0, 1].map(|delay_ms| NewJob { handler: "echo".into(), queue: "due".into(), delay_ms, ..NewJob::default() });
+    host.ask(Proposal::of(Op::Submit(Submit::of(jobs.into()))).into());
+    host.ask(claim("due").into());
+    host.ask(Proposal::of(Op::Tick).into());
+    let cancelled = run_jobs(host, 60, "mail", End::Cancelled);
+    assert_eq!(
+        (state_of(host, 1), state_of(host, 2), kept(host, &cancelled)),
+        (JobState::Available, JobState::Scheduled, 60)
+    );
+
+    host.ask(Proposal::of(raftdeck_placement::Op::Hold(false)).into());
+    run_jobs(host, 2, "mail", End::Cancelled);
+    host.ask(claim("due").into());
+    assert_eq!((state_of(host, 1), state_of(host, 2)), (JobState::Running, JobState::Available));
+    assert!(kept(host, &cancelled) < 50);
 }
 
 #[test]

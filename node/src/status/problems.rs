@@ -202,10 +202,15 @@ impl GroupWatch {
         if leads && raft.in_touch() && raft.log().term_at(Index(replica.machine().applied())) == Some(raft.term()) {
             let jobs = &replica.machine().service().jobs;
             let elsewhere = &context.problems.workers_outside(context.group);
-            problems.extend(
-                self.scan
-                    .step(Inspection { jobs, executors: &executors(context), elsewhere, now_ms: wall_ms() }, &known),
-            );
+            // Under a hold, jobs are meant to wait.
+            if !replica.machine().service().placement.is_held() {
+                problems.extend(
+                    self.scan.step(
+                        Inspection { jobs, executors: &executors(context), elsewhere, now_ms: wall_ms() },
+                        &known,
+                    ),
+                );
+            }
             if has_groups {
                 let mut busiest = context.busiest.lock().expect("no holder panics");
                 queues = named_queues(jobs, busiest.look(jobs).iter().take(LED_QUEUES_MAX));
@@ -287,6 +292,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
     let memory = replica.memory_use();
     sample.refuses_for_memory_of = memory.reaches_percent(100).then_some(memory.node.0);
     sample.full_store = replica.machine().service().keys.full(context.effective_file().keys.store_bytes());
+    sample.is_held = replica.machine().service().placement.is_held();
     sample.refuses_for_disk_of = replica.lacks_disk_space().map(|node| node.0);
     sample
 }

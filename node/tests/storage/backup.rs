@@ -4,9 +4,9 @@ use std::fs;
 
 use raftdeck_raft::{Index, Membership, NodeId, Term};
 use raftdeck_replica::storage::{
-    Directory, Identity, Opened, StorageError,
+    Directory, Identity, Opened, Outlook, StorageError,
     backup::{self, BackupError},
-    restore::{self, SKIPPED, recover, survey},
+    restore::{self, SKIPPED, Start, recover, survey},
 };
 use raftdeck_shared::wire::BackupHeader;
 
@@ -83,15 +83,29 @@ fn all_founders_begin_with_the_state_of_a_backup() {
     for node in [1, 2] {
         let home = Home::new();
         let directory = Directory::open(&home.data()).unwrap();
-        let restore =
-            |file: &[u8]| restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), file);
+        let restore = |file: &[u8]| {
+            restore::restore(
+                &directory,
+                &in_cluster("new", node),
+                std::slice::from_ref(&founders),
+                file,
+                &Start::default(),
+            )
+        };
         let mut corrupt = file.clone();
         *corrupt.last_mut().unwrap() ^= 1;
         assert!(matches!(restore(&corrupt), Err(BackupError::Corrupt(_))));
         assert_eq!(fs::read_dir(home.0.path()).unwrap().count(), 0, "a failure leaves nothing");
 
         let directory = Directory::open(&home.data()).unwrap();
-        restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..]).unwrap();
+        restore::restore(
+            &directory,
+            &in_cluster("new", node),
+            std::slice::from_ref(&founders),
+            &file[..],
+            &Start::default(),
+        )
+        .unwrap();
         let opened = open(&home, "new", node).unwrap();
         let begin = &opened.found.start;
         assert_eq!((begin.index, begin.term, &begin.membership), (Index(40 + SKIPPED), Term(1), &founders));
@@ -100,7 +114,13 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         assert!(opened.machine.service().jobs.live().eq(old.machine.service().jobs.live()));
         hashes.push(opened.machine.state_hash());
         drop(opened);
-        let again = restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..]);
+        let again = restore::restore(
+            &directory,
+            &in_cluster("new", node),
+            std::slice::from_ref(&founders),
+            &file[..],
+            &Start::default(),
+        );
         assert_eq!(again.unwrap_err().to_string(), "the data directory is not new");
     }
     assert_eq!(hashes[0], hashes[1]);
@@ -166,10 +186,31 @@ fn no_node_starts_after_an_interrupted_restore_and_the_next_one_succeeds() {
             &in_cluster("new", 1),
             &[Membership::of([NodeId(1)])],
             file,
+            &Start::default(),
         )
     };
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| restore(&mut Killed))).is_err());
     assert!(open(&home, "new", 1).unwrap_err().to_string().contains("run `raftdeck restore` again"));
     restore(&mut &file[..]).unwrap();
     assert_eq!(open(&home, "new", 1).unwrap().machine.service().jobs.total_counts().total(), 3);
+}
+
+#[test]
+fn a_restore_tells_what_will_run_and_expire_and_a_hold_prevents_it() {
+    let (home, mut old) = with_entries(0);
+    finish_jobs(&mut old, 3);
+    persist(&mut old, 6, 3);
+    let (_, file) = backup_of(&home, &old);
+    for (days, deleted_jobs, is_held) in [(6, 0, false), (8, 3, true)] {
+        let new = Home::new();
+        let start = Start { is_held, now_ms: days * 86_400_000, ..Start::default() };
+        let directory = Directory::open(&new.data()).unwrap();
+        let outlooks =
+            restore::restore(&directory, &in_cluster("new", 1), &[Membership::of([NodeId(1)])], &file[..], &start);
+        assert_eq!(
+            Vec::from_iter(outlooks.unwrap().into_values()),
+            [Outlook { due_jobs: 5, deleted_jobs, ..Outlook::default() }]
+        );
+        assert_eq!(open(&new, "new", 1).unwrap().machine.service().placement.is_held(), is_held);
+    }
 }

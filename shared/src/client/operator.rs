@@ -127,6 +127,18 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, announce).await
     }
 
+    /// Lets the group of this client begin to work, if it was restored with a hold.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn end_hold(
+        &self,
+        request: wire::EndHoldRequest,
+        timeout: Duration,
+    ) -> Result<wire::EndHoldReply, ClientError> {
+        self.ask(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).end_hold(r).await }).await
+    }
+
     /// Lists the users.
     ///
     /// # Errors

@@ -2,4 +2,5 @@
 
 pub mod backup;
 pub mod recover;
+pub mod release;
 pub mod restore;

@@ -11,6 +11,7 @@ mod origin;
 mod settings;
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
@@ -26,10 +27,10 @@ use raftdeck_control::{
     commands::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     failure::Failure,
     launch::{CLUSTER_FILE, ClusterDirectory, new_cluster_id},
-    text::{count, ms, shell_path},
+    text::{count, ms, now_ms, shell_path},
 };
 use raftdeck_replica::storage::{
-    BACKUP, Directory, Files as _, Identity, StorageError,
+    BACKUP, Directory, Files as _, Identity, Outlook, StorageError,
     backup::{self, BackupError},
     restore,
 };
@@ -64,6 +65,9 @@ pub struct Restore {
     /// Restore without the TLS, retention and handlers of the cluster that was backed up
     #[arg(long)]
     drop_settings: bool,
+    /// Start the cluster held, to look at it: nothing is claimed, scheduled or deleted until `raftdeck release`
+    #[arg(long)]
+    hold: bool,
 }
 
 impl Change for Restore {
@@ -92,7 +96,7 @@ impl Change for Restore {
     }
 
     async fn apply(&self, checked: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        write(&checked, &context.out).await?;
+        write(&checked, self.hold, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -155,21 +159,30 @@ async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Res
     Ok(Checked { plan, backup, headers, notes, of_etcd, _of_stdin: of_stdin, start })
 }
 
-async fn write(checked: &Checked, out: &Out) -> Result<(), Failure> {
+async fn write(checked: &Checked, is_held: bool, out: &Out) -> Result<(), Failure> {
     let Checked { headers, notes, of_etcd, start, .. } = checked;
     let plan = checked.plan.clone();
     let backup = checked.backup.clone();
     let header = &headers[0];
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, cluster_dir) = (plan.file.cluster_id.clone(), plan.cluster_dir.clone());
-    blocking("the state is written for each node", move || plan.execute(&backup)).await?;
+    let outlooks = blocking("the state is written for each node", move || plan.execute(&backup, is_held)).await?;
+    let outlook = outlooks.values().copied().fold(Outlook::default(), Outlook::plus);
     let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
     let (gaps, mut lines) = gaps(headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
+    if is_held {
+        lines += "\nheld: nothing is claimed, scheduled or deleted until you run `raftdeck release`";
+    }
+    if outlook != Outlook::default() {
+        lines += &outlook_line(outlook, is_held, outlooks.len() == headers.len());
+    }
     let took_ms = ms(start.elapsed());
     let json = json!({
         "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
         "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes, "etcd": of_etcd.as_ref().map(etcd::Converted::json),
+        "held": is_held, "due_jobs": outlook.due_jobs, "schedules": outlook.schedules,
+        "expired_jobs": outlook.expired_jobs, "deleted_jobs": outlook.deleted_jobs,
     });
     out.print(&json, || {
         let nodes = count(names.len(), "node");
@@ -180,6 +193,25 @@ async fn write(checked: &Checked, out: &Out) -> Result<(), Failure> {
             None => done + &lines,
         }
     })
+}
+
+fn outlook_line(outlook: Outlook, is_held: bool, has_all_groups: bool) -> String {
+    let effects = [
+        ("run", outlook.due_jobs, "job"),
+        ("follow", outlook.schedules, "schedule"),
+        ("discard", outlook.expired_jobs, "expired job"),
+        ("delete", outlook.deleted_jobs, "finished job"),
+    ];
+    let effects = effects.into_iter().filter(|(_, number, _)| *number > 0);
+    let effects =
+        Vec::from_iter(effects.map(|(verb, number, noun)| format!("{verb} {}", count(number as usize, noun))))
+            .join(", ");
+    let subject = if has_all_groups { "the cluster" } else { "the groups of this node" };
+    if is_held {
+        format!("\nonce released, {subject} will {effects}")
+    } else {
+        format!("\nonce started, {subject} will {effects}; to look first, restore elsewhere with --hold")
+    }
 }
 
 /// A restore reads its backup several times, which a pipe does not allow.
@@ -322,7 +354,9 @@ impl Plan {
     }
 
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
-    fn execute(&self, backup: &Path) -> Result<(), String> {
+    fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, Outlook>, String> {
+        let start = restore::Start { is_held, keep: self.file.jobs.clone(), now_ms: now_ms() };
+        let mut outlooks = BTreeMap::new();
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
@@ -331,10 +365,13 @@ impl Plan {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
             let restored = File::open(backup)
                 .map_err(Into::into)
-                .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file));
-            if let Err(error) = restored {
-                directories[..place].iter().for_each(Directory::clear);
-                return Err(failed(data, &error));
+                .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file, &start));
+            match restored {
+                Ok(of_node) => outlooks.extend(of_node),
+                Err(error) => {
+                    directories[..place].iter().for_each(Directory::clear);
+                    return Err(failed(data, &error));
+                }
             }
         }
         for (directory, (_, data)) in directories.iter().zip(&self.nodes) {
@@ -342,9 +379,11 @@ impl Plan {
         }
         match &self.cluster_dir {
             Some(dir) if ClusterDirectory::open(dir).map_or(true, |cluster_dir| cluster_dir.file != self.file) => {
-                ClusterDirectory::create(dir, &self.file).map(|_| ()).map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
+                ClusterDirectory::create(dir, &self.file)
+                    .map(|_| outlooks)
+                    .map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
             }
-            Some(_) | None => Ok(()),
+            Some(_) | None => Ok(outlooks),
         }
     }
 }

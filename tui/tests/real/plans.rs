@@ -204,6 +204,7 @@ const WALK: &[(Part, &[Step])] = &[
             Refused("remove n9"),
             Done("add n5"),
             Refused("recover --group 1 --accept-data-loss"),
+            Either("release"),
             Prepare("backup {dir}/backup"),
             Refused("restore {dir}/backup"),
             Done("restore {dir}/backup --dir {dir}/restored"),

@@ -135,6 +135,7 @@ impl LongPolls {
     pub(super) fn can_wake(&self, service: &State) -> bool {
         !self.waiting.is_empty()
             && !self.are_settled
+            && !service.placement.is_held()
             && service.jobs.has_more(self.in_flight().filter_map(|poll| poll.op.as_claim()))
     }
 
@@ -147,6 +148,7 @@ impl LongPolls {
     ) -> Vec<(Ticket, Call)> {
         let mut looked_at = 0;
         while !self.waiting.is_empty()
+            && !service.placement.is_held()
             && looked_at < AT_ONCE_MAX
             && (!self.are_settled || ahead.clone().next().is_some())
         {

@@ -149,6 +149,13 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
     apply(machine, ops);
 }
 
+/// The backup may come from a cluster that was held itself.
+pub(crate) fn set_hold(machine: &mut Machine, is_held: bool) {
+    if machine.service().placement.is_held() != is_held {
+        apply(machine, vec![Op::Hold(is_held)]);
+    }
+}
+
 /// Keeps a new cluster from calling the machines of the old one.
 pub(crate) fn forget_addresses(machine: &mut Machine) {
     if !machine.service().placement.config().addresses.is_empty() {

@@ -207,6 +207,13 @@ impl Applied<Reply> {
 impl State {
     fn execute(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match &call.op {
+            Op::Jobs(raftdeck_jobs::Op::Tick) if self.placement.is_held() => {
+                if self.keys.in_flight().is_some() {
+                    self.keys.tick(at);
+                }
+                Reply::Jobs(raftdeck_jobs::Reply::Ticked { moved: 0 })
+            }
+            Op::Jobs(raftdeck_jobs::Op::Claim(_)) if self.placement.is_held() => Reply::NO_JOBS,
             Op::Jobs(op) => {
                 if matches!(op, raftdeck_jobs::Op::Tick) {
                     self.keys.tick(at);
@@ -307,6 +314,10 @@ impl Service for State {
     }
 
     fn next_due_ms(&self) -> Option<u64> {
+        // Under a hold, time only completes a large operation on keys that a client has begun.
+        if self.placement.is_held() {
+            return self.keys.in_flight().is_some().then_some(0);
+        }
         self.jobs.next_due_ms().into_iter().chain(self.keys.next_due_ms()).min()
     }
 

@@ -50,7 +50,7 @@ impl Context {
     pub(super) fn new(settings: Settings, found: Restart, machine: Machine, disk: DiskSpace) -> Context {
         let persisted = found.applied;
         let retention_rules =
-            Arc::new(settings.config.as_ref().map(|config| config.retention(machine.format())).unwrap_or_default());
+            Arc::new(settings.config.as_ref().map(|config| config.retention_of(&machine)).unwrap_or_default());
         let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.compaction);
         replica.set_guard(settings.guard.clone());
         let inputs = vec![Input::StatePersisted(persisted)];

@@ -28,6 +28,7 @@ pub(super) struct Retention {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Basis {
     format: LogFormat,
+    is_held: bool,
     may_agree: bool,
     may_record_files: bool,
     membership: Index,
@@ -57,6 +58,7 @@ impl Retention {
         let Some(config) = &cx.settings.config else { return false };
         let basis = Basis {
             format: cx.replica.machine().format(),
+            is_held: cx.replica.machine().service().placement.is_held(),
             may_agree: cx.settings.group == GroupId::FIRST
                 && cx.leads_with_all_entries()
                 && cx.replica.support(Feature::LoggedRetention).is_all(),
@@ -77,7 +79,7 @@ impl Retention {
         self.agree_again_ms = (!ops.is_empty()).then_some(cx.now_ms + REPEAT_AFTER_MS);
         cx.replica.set_agreement(ops);
 
-        let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention(basis.format)));
+        let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention_of(cx.replica.machine())));
         before != cx.retention_rules
     }
 }

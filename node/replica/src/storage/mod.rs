@@ -48,6 +48,7 @@ mod mark;
 pub mod merge;
 mod merge_rows;
 mod opening;
+mod outlook;
 mod payloads;
 mod record;
 pub mod recovery;
@@ -76,6 +77,7 @@ pub use self::{
     log_store::{Found, LogStore},
     mark::{FileMark, Mark, MarkFile},
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups, open_with_budget},
+    outlook::Outlook,
     record::{Record, RowKey},
     retention::general_queues,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},

@@ -23,7 +23,7 @@ use raftdeck_shared::{
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    GroupFiles, INSTALLING, Identity, LOG, RESTORING, STATE,
+    GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, STATE,
     backup::{self, BackupError},
     directory::{Directory, Files},
     error::StorageError,
@@ -48,6 +48,15 @@ pub(super) const KEEP_ALL: JobSettings = JobSettings {
     keep_finished_mb: Some(u64::MAX),
     queues: BTreeMap::new(),
 };
+
+/// How a restored cluster is to start.
+#[derive(Clone, Debug, Default)]
+pub struct Start {
+    pub is_held: bool,
+    /// The retention and the time by which the [`Outlook`] is made.
+    pub keep: JobSettings,
+    pub now_ms: u64,
+}
 
 /// What the directory of a node has, if that node is the only one left.
 #[derive(Clone, Debug)]
@@ -77,7 +86,7 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
 }
 
 /// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
-/// have as many groups as the new cluster, unless it was made from a snapshot of etcd.
+/// have as many groups as the new cluster, unless it was made from a snapshot of etcd. Returns the outlook of its groups.
 ///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
@@ -86,7 +95,8 @@ pub fn restore(
     identity: &Identity,
     founders: &[Membership],
     file: impl Read,
-) -> Result<(), BackupError> {
+    start: &Start,
+) -> Result<BTreeMap<GroupId, Outlook>, BackupError> {
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
@@ -96,8 +106,9 @@ pub fn restore(
     directory.remove_data();
     drop(lock);
     let opened = open_for_restore(directory, founders.len(), identity, usize::MAX)?;
-    restore_groups(directory, opened, founders, file).inspect_err(|_| directory.clear())?;
-    Ok(directory.remove(RESTORING).map_err(io)?)
+    let outlooks = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
+    directory.remove(RESTORING).map_err(io)?;
+    Ok(outlooks)
 }
 
 fn restore_groups(
@@ -105,7 +116,8 @@ fn restore_groups(
     mut opened: OpenedNode,
     founders: &[Membership],
     file: impl Read,
-) -> Result<(), BackupError> {
+    start: &Start,
+) -> Result<BTreeMap<GroupId, Outlook>, BackupError> {
     let io = StorageError::io(STATE);
     let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
     let headers = backup::read(file, |group, at, part| match members(group) {
@@ -115,15 +127,20 @@ fn restore_groups(
     if headers[0].source() == BackupSource::Etcd {
         // No client knows an id of this cluster, and all know its revisions. Other groups are founded as in a new cluster.
         let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
-        return Ok(begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?);
+        recovery::set_hold(&mut opened.groups[0].machine, start.is_held);
+        begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;
+        return Ok(BTreeMap::new());
     }
     let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
+    let mut outlooks = BTreeMap::new();
     // Group 1 comes last, because the cluster cannot start without it.
     for group in (1..=founders.len() as u64).rev().map(GroupId) {
         let Some(members) = members(group) else { continue };
-        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone())?;
+        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), start.is_held)?;
+        let own = &opened.groups[group.position()];
+        outlooks.insert(group, Outlook::of(&own.state, &own.machine.service().jobs, &start.keep, start.now_ms)?);
     }
-    Ok(())
+    Ok(outlooks)
 }
 
 /// Begins a group with the database of a backup, which is in the file [`INSTALLING`]. `indexes` are the last entries of all
@@ -136,6 +153,7 @@ pub fn restore_group(
     opened: &mut OpenedNode,
     (group, indexes): (GroupId, &[u64]),
     members: Membership,
+    is_held: bool,
 ) -> Result<(), BackupError> {
     let own = &mut opened.groups[files.group.position()];
     take_state(files, own)?;
@@ -144,6 +162,7 @@ pub fn restore_group(
     } else {
         recovery::forget_config(&mut own.machine);
     }
+    recovery::set_hold(&mut own.machine, is_held);
     // With the term of its backup, a node that was given a later one by mistake could win an election and replace acknowledged entries.
     Ok(begin(opened, files.group, Term(1), members)?)
 }

@@ -83,15 +83,18 @@ pub(super) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u
     let in_own_rules: u64 = rows.values().map(|row| row.jobs).sum();
     rows.entry(GENERAL.into()).or_default().jobs = stored.saturating_sub(in_own_rules);
     let queues = settings.queues.iter().map(|(name, own)| (name.as_str(), *own));
-    let rule = |(name, own): (&'a str, QueueSettings)| Rule {
-        settings,
-        name,
-        jobs: rows[name].jobs,
-        surplus: rows[name].jobs.saturating_sub(own.keep_finished.unwrap_or(settings.keep_finished)),
-        age_ms: u64::from(own.keep_finished_days.unwrap_or(settings.keep_finished_days)) * DAY_MS,
-        after_seq: rows[name].after_seq,
+    let rule = |(name, own): (&'a str, QueueSettings)| {
+        let RetentionRow { jobs, after_seq } = rows[name];
+        let (jobs_max, age_ms) = limits(settings, own);
+        Rule { settings, name, jobs, surplus: jobs.saturating_sub(jobs_max), age_ms, after_seq }
     };
     Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
+}
+
+/// How many jobs a rule keeps, and for how many milliseconds.
+pub(super) fn limits(settings: &JobSettings, own: QueueSettings) -> (u64, u64) {
+    let days = own.keep_finished_days.unwrap_or(settings.keep_finished_days);
+    (own.keep_finished.unwrap_or(settings.keep_finished), u64::from(days) * DAY_MS)
 }
 
 fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, RetentionRow>> {

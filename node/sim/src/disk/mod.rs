@@ -282,7 +282,7 @@ impl Disk {
         let mut opened = storage::open_groups(&self.drive, 1, &self.identity)?;
         self.drive.write_at(INSTALLING, 0, database)?;
         let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
-        restore::restore_group(&files, &mut opened, group, members)
+        restore::restore_group(&files, &mut opened, group, members, false)
     }
 
     /// The node crashes while it writes `in_flight`.

@@ -26,7 +26,7 @@ use self::{
     observe::{Events, Readers},
 };
 use super::{
-    call::{Record, refusal::as_final, scope},
+    call::{self, Record, refusal::as_final, scope},
     etcd::Store,
     state_db::StateDb,
 };
@@ -193,6 +193,20 @@ impl Admin for AdminService {
         let stored = self.context.last_backup.record(raftdeck_host::clock::wall_ms()).await;
         stored.map_err(|error| Status::internal(format!("cannot store the time of the backup: {error}")))?;
         Ok(Response::new(wire::RecordBackupReply {}))
+    }
+
+    async fn end_hold(&self, request: Request<wire::EndHoldRequest>) -> Result<Response<wire::EndHoldReply>, Status> {
+        call::until_readable(&self.context, 0).await?;
+        let is_held = self.context.handle.query(|replica, _| replica.machine().service().placement.is_held());
+        let was_held = is_held.await.map_err(|e| stopping(&e))?;
+        if was_held && !request.get_ref().trial {
+            let op = raftdeck_placement::Op::Hold(false);
+            let caller = Caller::of(&request);
+            let asked = wire::OperatorRequest { config_change: op.to_string(), ..Default::default() };
+            call::propose_recorded(&self.context, &caller, op.into(), Record::new(&self.context, &caller, asked))
+                .await?;
+        }
+        Ok(Response::new(wire::EndHoldReply { was_held }))
     }
 
     async fn summarize_keys(

@@ -138,9 +138,16 @@ impl Leader {
                 self.add_relatives(&mut shown, caller).await?;
                 let executors = crate::status::problems::executors(&self.group.context);
                 let elsewhere = self.group.context.problems.workers_outside(self.group.id());
-                let reason = self.group.read_jobs(move |jobs, _| {
-                    Inspection { jobs, executors: &executors, elsewhere: &elsewhere, now_ms: wall_ms() }
-                        .wait_reason(&job)
+                let reason = self.group.read_machine(move |machine| {
+                    let state = machine.service();
+                    let reason = Inspection {
+                        jobs: &state.jobs,
+                        executors: &executors,
+                        elsewhere: &elsewhere,
+                        now_ms: wall_ms(),
+                    }
+                    .wait_reason(&job)?;
+                    Some(if state.placement.is_held() { raftdeck_diagnosis::replica::HELD.to_owned() } else { reason })
                 });
                 shown.wait_reason = reason.await?.unwrap_or_default();
             }

@@ -128,7 +128,8 @@ impl Replica {
         let Some(claim) = call.op.as_claim() else { return Ok(Admitted::ToLog) };
         let in_flight = self.long_polls.in_flight().chain(proposals.iter().flat_map(|proposal| &proposal.polls));
         let claims = in_flight.clone().filter_map(|poll| poll.op.as_claim());
-        let gets_nothing = claim.would_get_nothing(&self.machine.service().jobs, claims)
+        let state = self.machine.service();
+        let gets_nothing = (state.placement.is_held() || claim.would_get_nothing(&state.jobs, claims))
             && !call.session.is_some_and(|session| self.may_be_in_flight(session, in_flight));
         Ok(if gets_nothing { Admitted::GetsNothing } else { Admitted::ToLog })
     }
