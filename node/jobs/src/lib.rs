@@ -57,6 +57,7 @@ mod leader;
 pub mod limits;
 mod ops;
 mod persist;
+mod salvage;
 mod schedule;
 mod service;
 mod state;
@@ -98,6 +99,7 @@ pub use self::{
     },
     ops::*,
     persist::{JobRecords, LiveSummary, Meta, RestoreError, Stored},
+    salvage::Census,
     schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
     state::{
         Jobs,

@@ -175,6 +175,12 @@ fn position(page: &[Slot], place: u64) -> Option<usize> {
     guess.or_else(|| page.binary_search_by_key(&place, |slot| slot.place).ok())
 }
 
+/// Whether a record of [`CHANGE_TABLE`] has its value in [`VALUE_TABLE`].
+#[must_use]
+pub fn is_head(record: &[u8]) -> bool {
+    read_row(Key::Number(0), record).is_ok_and(|slot| slot.change.is_absent())
+}
+
 fn read_row(key: Key, record: &[u8]) -> Result<Slot, DecodeError> {
     let place = u64::from_key(key).ok_or_else(|| DecodeError::Malformed("the place of a change".into()))?;
     match decode_record::<KeyValue>(record) {

@@ -39,6 +39,19 @@ impl History {
         self.key_count = newest.filter(|change| !change.is_deleted()).count();
     }
 
+    /// Removes changes before [`History::restore`], with all earlier ones of their keys: no key may get an older value.
+    pub(crate) fn forget(&mut self, places: &[u64]) {
+        let last_lost: BTreeMap<Bytes, u64> =
+            places.iter().filter_map(|place| Some((self.changes.get(*place)?.key.clone(), *place))).collect();
+        let outdated = self
+            .changes
+            .after(0)
+            .filter(|(place, change)| last_lost.get(&change.key).is_some_and(|last| place <= last));
+        for place in Vec::from_iter(outdated.map(|(place, _)| place)) {
+            self.changes.remove(place, &mut self.values);
+        }
+    }
+
     /// Adds a change at a new place, behind all others.
     pub(crate) fn add(&mut self, place: u64, change: KeyValue) {
         let places = self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1));

@@ -45,7 +45,7 @@ mod watches;
 pub use self::{
     auth::{Access, Auth, AuthChange, Password, Rights, Sender, User},
     celery::CeleryUse,
-    changes::{CHANGE_TABLE, VALUE_TABLE},
+    changes::{CHANGE_TABLE, VALUE_TABLE, is_head},
     event::{Event, Events},
     import::Contents,
     key_value::{KeyValue, LeaseId},

@@ -60,6 +60,9 @@ impl Table for NumbersTable {
 /// The only row of the table. A store that was never used has none.
 const ROW: u64 = 1;
 
+/// The time that the holder of a lost lease has to renew it.
+const LOST_LEASE_TTL_S: i64 = 60;
+
 impl Keys {
     fn numbers(&self) -> Numbers {
         self.numbers.get(&ROW).copied().unwrap_or_default()
@@ -585,6 +588,23 @@ impl Keys {
         self.history.restore();
         let keys = self.history.read(&Span::prefix(""), i64::MAX);
         self.leases.restore(keys.filter(|key| key.lease != LeaseId::NONE).map(|key| (key.lease, key.key.clone())));
+    }
+
+    /// As [`Keys::restore`], for tables that have lost rows. `lost_values` are the places of the changes without a value, in order.
+    pub fn restore_without(&mut self, lost_values: &[u64], now_ms: u64) {
+        let last = self.history.after(self.places()).last().map(|(place, change)| (place, change.modified));
+        if let Some((place, revision)) = last {
+            self.change_numbers(|numbers| {
+                *numbers = Numbers { revision, compacted: revision, places: place, ..*numbers }
+            });
+        }
+        self.history.forget(lost_values);
+        self.restore();
+        let leases = self.history.read(&Span::prefix(""), i64::MAX).map(|key| key.lease);
+        for lease in Vec::from_iter(leases.filter(|lease| *lease != LeaseId::NONE && !self.pieces.is_ending(*lease))) {
+            // A lease that exists is refused, and stays as it is.
+            let _ = self.leases.grant(lease, LOST_LEASE_TTL_S, now_ms);
+        }
     }
 
     /// The share of the store in the state hash: 0 if it was never used.

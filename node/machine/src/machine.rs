@@ -352,6 +352,17 @@ impl<S: Service> Machine<S> {
 
     /// As [`Machine::restore`], for records that do not fit into memory at once: `complete` gives them to the service.
     pub fn restore_with(
+        self,
+        applied: u64,
+        meta: &S::Meta,
+        complete: impl FnOnce(&mut S) -> Result<(), S::RestoreError>,
+    ) -> Result<Self, RestoreError<S::RestoreError>> {
+        let machine = self.restore_unverified(applied, meta, complete)?;
+        machine.compare_hash(meta).map(|()| machine)
+    }
+
+    /// As [`Machine::restore_with`], with any state hash. For the salvage of a database that has lost rows.
+    pub fn restore_unverified(
         mut self,
         applied: u64,
         meta: &S::Meta,
@@ -372,7 +383,16 @@ impl<S: Service> Machine<S> {
                 reply.map_err(|error| RestoreError::Session { session, error })?;
             }
         }
-        self.compare_hash(meta).map(|()| self)
+        Ok(self)
+    }
+
+    /// Opens a session again that such a database has lost.
+    pub fn revive_session(&mut self, session: SessionId) {
+        if self.sessions.table.get(&session).is_some() {
+            self.sessions.touch(session, self.steady_ms(), None);
+        } else {
+            self.sessions.open(session, self.steady_ms());
+        }
     }
 
     /// Checks what [`Machine::restore`] checks, after the rows were given to [`Persisted::check`]. `complete` does that for the

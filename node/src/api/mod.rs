@@ -15,6 +15,7 @@ mod groups;
 mod jobs;
 mod journal;
 mod state_db;
+mod tails;
 mod users;
 
 use std::sync::Arc;

@@ -42,10 +42,10 @@ impl StateThread {
     }
 
     /// As [`StateThread::call`], for long work that only reads. It gets a function that lets the other reads in.
-    pub(crate) async fn copy(
+    pub(crate) async fn copy<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Connection, &dyn Fn()) -> Result<(), StorageError> + Send + 'static,
-    ) -> Result<(), StorageError> {
+        work: impl FnOnce(&Connection, &dyn Fn()) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
         let own = self.clone();
         self.call(move |conn| work(conn, &|| own.serve_reads(conn))).await
     }

@@ -13,7 +13,8 @@ use raftdeck_replica::{
     storage::{
         Directory, Files, GroupFiles, Opened, STATE, StateStore, StorageError, backup, open, open_groups,
         recovery::{self, Before, Recovered},
-        sealed, set_aside, snapshot,
+        salvage::Scope,
+        sealed, snapshot,
     },
 };
 use tokio_rusqlite::rusqlite::Connection;
@@ -27,7 +28,7 @@ use super::{
 fn kept(home: &Home, group: u64) -> Option<(u64, u64)> {
     let copy = Home::new();
     let [from, to] = [home, &copy].map(|home| Directory::open(&home.data()).unwrap());
-    let last = set_aside::export(&from, GroupId(group), &to).unwrap()?.end.index.0;
+    let last = backup::export(&[&from], Scope::SetAside, GroupId(group), &to).unwrap()?.end.index.0;
     Some((last, backup::seal(&to).unwrap().1.jobs))
 }
 
@@ -132,10 +133,10 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
         file_settings: None,
         row: None,
         has_epochs: true,
+        other_log: None,
     };
     let files = GroupFiles { files, group };
-    recovery::install(&mut opened.state, &files, &opened.state_store, &order, Before::of(&raft, Index(0)))
-        .map(Result::ok)
+    recovery::install(&mut opened.state, &files, &opened.state_store, &order, &Before::of(&raft)).map(Result::ok)
 }
 
 #[test]
@@ -266,8 +267,8 @@ fn jobs_with_corrupt_payloads_do_not_keep_the_others_from_being_saved() {
     assert_eq!(kept(&home, 1), Some((4, 6)));
     let copy = Home::new();
     let [from, to] = [&home, &copy].map(|home| Directory::open(&home.data()).unwrap());
-    let exported = set_aside::export(&from, GroupId::FIRST, &to).unwrap().unwrap();
-    assert_eq!(exported.corrupt_jobs, [1, 2, 3, 4].map(JobId));
+    let exported = backup::export(&[&from], Scope::SetAside, GroupId::FIRST, &to).unwrap().unwrap();
+    assert_eq!(exported.losses.jobs, [1, 2, 3, 4].map(JobId).into());
     assert_eq!(exported.machine.service().jobs.live_count(), 6);
 }
 

@@ -25,16 +25,14 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_control::{
     caller::Caller,
-    cluster::{
-        CALL_TIMEOUT, Target, View, groups::State, members::name, one_node, reports::selected_replica, view::log_end,
-    },
+    cluster::{CALL_TIMEOUT, Target, View, groups::State, members::name, one_node, reports::selected_replica},
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,
     progress::ProgressLine,
     signals::Signals,
     text::{ms, now_ms},
 };
-use raftdeck_replica::storage::{Directory, backup};
+use raftdeck_replica::storage::{Directory, backup, salvage::Losses};
 use raftdeck_shared::{
     client::ClientError,
     ids::GroupId,
@@ -47,6 +45,7 @@ use tempfile::NamedTempFile;
 use tonic::{Code, Status};
 
 use self::room::Room;
+use super::salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank};
 use crate::Out;
 
 /// A command that takes longer says what it waits for.
@@ -60,9 +59,6 @@ const NO_QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node that sends no part for so long hangs.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Most ids of corrupt jobs in a line.
-const IDS_SHOWN: usize = 5;
 
 const DRAFT_PREFIX: &str = ".raftdeck-backup-";
 
@@ -194,7 +190,7 @@ async fn record(target: &Target, view: &View, out: &Out) {
     }
 }
 
-/// The last entry of what was copied. The copy has one more for each corrupt job, which terminates it.
+/// The last entry of what was copied. The copy has one more for each corrupt job.
 pub(super) fn source_index(header: &BackupHeader) -> u64 {
     header.index.saturating_sub(header.corrupt_jobs)
 }
@@ -213,9 +209,12 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
                     "\n{group} was copied without a quorum: the backup has the log of {node} up to index {index}; \
                      what only other replicas have is missing"
                 );
-                if header.corrupt_jobs > 0 {
-                    (gap["corrupt_jobs"], gap["corrupt_ids"]) = (json!(header.corrupt_jobs), json!(header.corrupt_ids));
-                    lines += &format!("\n  {}", corrupt_line(header.corrupt_jobs, &header.corrupt_ids, false));
+                let losses = losses_of(header);
+                if !losses.is_empty() {
+                    gap["corrupt_jobs"] = json!(header.corrupt_jobs);
+                    gap["corrupt_ids"] = json!(header.corrupt_ids);
+                    gap["corrupt_tables"] = json!(header.corrupt_tables);
+                    lines.extend(loss_lines(&losses, IDS_SHOWN).iter().map(|line| format!("\n  {line}")));
                 }
                 json.push(gap);
             }
@@ -229,14 +228,8 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
     (json, lines)
 }
 
-/// Names the corrupt jobs that a copy lacks. `ids` are the first of them; all are shown if the command cannot be repeated.
-pub(super) fn corrupt_line(jobs: u64, ids: &[u64], is_final: bool) -> String {
-    let ids = if is_final { ids } else { &ids[..ids.len().min(IDS_SHOWN)] };
-    let named = Vec::from_iter(ids.iter().map(u64::to_string)).join(", ");
-    let more = jobs.saturating_sub(ids.len() as u64);
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    let (jobs, them) = if jobs == 1 { ("job", "it") } else { ("jobs", "them") };
-    format!("corrupt and left out: {jobs} {named}{more}; jobs that wait for {them} see a cancellation")
+fn losses_of(header: &BackupHeader) -> Losses {
+    Losses::from_wire(header.corrupt_jobs, &header.corrupt_ids, &header.corrupt_tables)
 }
 
 /// Creates a file in the same folder, which only its owner can read.
@@ -279,7 +272,7 @@ fn first_defect(headers: &[BackupHeader]) -> Option<String> {
 
 /// Says why the copy of a group may have less than an earlier backup.
 fn defect(header: &BackupHeader, group: u64) -> Option<String> {
-    if header.source() == BackupSource::None || header.corrupt_jobs > 0 {
+    if header.source() == BackupSource::None || !losses_of(header).is_empty() {
         Some(format!("the copy lacks data of group {group}"))
     } else if header.source() == BackupSource::Replica {
         Some(format!("group {group} was copied without a quorum and may be stale"))
@@ -372,23 +365,21 @@ async fn copy(
     Ok(false)
 }
 
-/// The nodes that have entries of a group, the one with the newest log first: as in an election, it has most of what was committed.
+/// The nodes that have entries of a group, the best source first.
 /// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
 fn replicas(view: &View) -> Vec<Source> {
-    let mut rows: Vec<_> = view.rows.iter().filter_map(|row| Some((row, row.status.as_ref()?))).collect();
-    rows.retain(|(_, status)| status.last > 0 && !status.second_copy && !selected_replica(status).lacks_state);
-    let mut asked =
-        Vec::from_iter(rows.into_iter().flat_map(|(row, status)| [(row, status, false), (row, status, true)]));
-    asked.order_by_key(|(_, status, is_partial)| (Reverse((status.generation, log_end(status))), *is_partial));
-    let sources = asked.into_iter().map(|(row, status, without_corrupt_jobs)| Source {
-        name: row.name(),
-        api: row.member.api.clone(),
-        request: BackupRequest {
-            min_index: status.commit.max(1),
-            with_log: true,
-            without_corrupt_jobs,
-            log_node: None,
-        },
+    let all = Vec::from_iter(view.rows.iter().filter_map(|row| Some((row, selected_replica(row.status.as_ref()?)))));
+    let usable = all.iter().filter(|(_, own)| has_data(own) && !own.second_copy);
+    let mut asked = Vec::from_iter(usable.flat_map(|(row, own)| [(row, own, false), (row, own, true)]));
+    asked.order_by_key(|(_, own, is_partial)| (Reverse(rank(own)), *is_partial));
+    let sources = asked.into_iter().map(|(row, own, without_corrupt_jobs)| {
+        let log_node =
+            longer_log(own, all.iter().filter_map(|(row, its)| Some((row.id()?, its)))).map(|(node, _)| node);
+        Source {
+            name: row.name(),
+            api: row.member.api.clone(),
+            request: BackupRequest { min_index: own.commit.max(1), with_log: true, without_corrupt_jobs, log_node },
+        }
     });
     sources.collect()
 }

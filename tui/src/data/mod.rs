@@ -4,3 +4,4 @@ pub mod backup;
 pub mod recover;
 pub mod release;
 pub mod restore;
+mod salvage;

@@ -3,7 +3,7 @@
 //! A queue is known from its first job on. Names may be used once, such as the id of an order, so a queue without live jobs is
 //! forgotten after some time, or when there are too many of them. Its finished jobs stay counted, in one sum.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use raftdeck_machine::{Footprint as _, Set, Table, Tracked, footprint};
 use raftdeck_types::{JobState, Name};
@@ -196,6 +196,38 @@ impl Counts {
     /// How many queues are known.
     pub(crate) fn known(&self) -> usize {
         self.queues.len() - usize::from(self.queues.get(FORGOTTEN).is_some())
+    }
+
+    /// Takes the counts of the live jobs that were found, before [`Counts::restore`]. Returns how many more the table had.
+    pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, QueueCounts>) -> u64 {
+        let counted: u64 = self.queues.iter().map(|(_, counts)| counts.live()).sum();
+        let queues = Vec::from_iter(self.queues.iter().map(|(queue, _)| queue).chain(found.keys()).cloned());
+        for queue in queues {
+            let live = found.get(&queue).copied().unwrap_or_default();
+            let counts = self.of(&queue);
+            for state in JobState::ALL.into_iter().filter(|state| !state.is_final()) {
+                *counts.get_mut(state) = live.get(state);
+            }
+            if live.live() > 0 {
+                self.idle.remove(&queue);
+            }
+        }
+        counted.saturating_sub(found.values().map(QueueCounts::live).sum())
+    }
+
+    /// Lets the finished jobs add up to this number, before [`Counts::restore`]. Those of unknown queues count as completed.
+    pub(crate) fn set_finished(&mut self, finished: u64) {
+        let mut left = finished;
+        for queue in Vec::from_iter(self.queues.iter().map(|(queue, _)| queue.clone())) {
+            let counts = self.of(&queue);
+            for state in JobState::ALL.into_iter().filter(|state| state.is_final()) {
+                *counts.get_mut(state) = counts.get(state).min(left);
+                left -= counts.get(state);
+            }
+        }
+        if left > 0 {
+            *self.of(FORGOTTEN).get_mut(JobState::Completed) += left;
+        }
     }
 
     /// Completes tables that have been loaded. A release without idle queues wrote no time for them: they are idle from now on.

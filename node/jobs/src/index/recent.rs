@@ -74,6 +74,15 @@ impl Recents {
         Ok(())
     }
 
+    /// Stands in for lost rows, before [`Recents::restore`]. Their jobs count as finished long ago.
+    pub(crate) fn fill_gaps(&mut self, finish_seq: u64, recent_max: usize) {
+        let found: BTreeMap<u64, Recent> = self.rows.iter().map(|recent| (recent.finish_seq, *recent)).collect();
+        let kept = finish_seq.saturating_sub(recent_max as u64) + 1..=finish_seq;
+        let unknown = |finish_seq| Recent { finish_seq, job: JobId(0), state: JobState::Cancelled, settled: None };
+        self.rows = kept.map(|seq| found.get(&seq).copied().unwrap_or(unknown(seq))).collect();
+        self.unwritten = self.rows.len();
+    }
+
     /// How a job finished last.
     pub(crate) fn get(&self, job: JobId) -> Option<&Recent> {
         let place = self.by_job.get(&job)? - self.rows.front()?.finish_seq;

@@ -313,7 +313,15 @@ impl Job {
     /// The job with its absent payload. `None` if this is another one.
     #[must_use]
     pub fn with_payload(&self, payload: Bytes) -> Option<Job> {
-        (xxh3_64(&payload) == self.payload_digest).then(|| Job { payload, absent_bytes: 0, ..self.clone() })
+        (Job::digest_of_payload(&payload) == self.payload_digest).then(|| Job {
+            payload,
+            absent_bytes: 0,
+            ..self.clone()
+        })
+    }
+
+    pub fn digest_of_payload(payload: &[u8]) -> u64 {
+        xxh3_64(payload)
     }
 
     /// The record of a job whose payload is absent.

@@ -4,6 +4,8 @@
 //! cannot get stuck: a client submits the jobs, and then the one that waits for them. A running job may add more jobs to its
 //! batch. A batch has failed if one of its jobs was cancelled or discarded, and has not been retried since.
 
+use std::collections::BTreeMap;
+
 use raftdeck_machine::{Footprint as _, Set, Table, Tracked, footprint};
 use raftdeck_types::{JobState, Name, scoped};
 use serde::{Deserialize, Serialize};
@@ -75,6 +77,19 @@ impl Batches {
     pub(crate) fn restore(&mut self) {
         let finished = self.table.iter().filter(|(_, batch)| batch.live == 0);
         self.finished = finished.map(|(name, batch)| (batch.finish_seq, name.clone())).collect();
+    }
+
+    /// Takes the numbers of the live jobs that were found. Each missing one has failed.
+    pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, u64>) {
+        for name in Vec::from_iter(self.table.iter().map(|(name, _)| name).chain(found.keys()).cloned()) {
+            let batch = self.table.get(&name).copied().unwrap_or_default();
+            let live = found.get(&name).copied().unwrap_or(0);
+            if live != batch.live {
+                self.table
+                    .insert(name, Batch { live, failed: batch.failed + batch.live.saturating_sub(live), ..batch });
+            }
+        }
+        self.restore();
     }
 
     /// Counts a job that is new, or that has failed and is about to be retried.

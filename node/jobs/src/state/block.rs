@@ -110,6 +110,11 @@ impl Block {
         kind.jobs.iter().map(|(place, run_at_ms)| (*run_at_ms, JobId(self.number * PLACES + u64::from(*place))))
     }
 
+    /// Its jobs, without their payloads.
+    pub fn heads(&self) -> impl Iterator<Item = Job> {
+        (0..PLACES).filter_map(|place| Job::decode_head(&self.page.get(place)?).ok())
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         encode(self, 4096)
     }

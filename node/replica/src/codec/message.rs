@@ -227,7 +227,9 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
     Ok(body)
 }
 
-fn entry_from_wire(entry: wire::LogEntry) -> Result<Entry, &'static str> {
+/// # Errors
+/// The entry is malformed.
+pub fn entry_from_wire(entry: wire::LogEntry) -> Result<Entry, &'static str> {
     let kind = match entry.kind() {
         wire::EntryKind::Noop => EntryKind::Noop,
         wire::EntryKind::Command => EntryKind::Command(entry.payload),

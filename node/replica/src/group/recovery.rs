@@ -15,6 +15,7 @@ use raftdeck_shared::identity::Role;
 use raftdeck_types::ordered::Collect as _;
 
 use super::{Command, Machine, Refused, Replica, Support};
+use crate::storage::Tail;
 
 /// Terms that are left out, because the lost replicas may have had elections without this one.
 const SKIPPED_TERMS: u64 = 1_000;
@@ -47,6 +48,8 @@ pub struct Order {
     pub row: Option<Group>,
     /// All nodes know epochs, as the format of group 1 shows. The state of a group that begins empty has no format.
     pub has_epochs: bool,
+    /// The longer log of a replica that has lost its state.
+    pub other_log: Option<Tail>,
 }
 
 impl Order {
@@ -61,9 +64,13 @@ impl Order {
         if let Support::Older(node) = replica.support(Feature::Origin) {
             return Err(Refused::OlderRelease(node));
         }
+        // A leader with a corrupt record cannot make the snapshot that its majority needs. It has all that was committed.
+        let is_stuck_leader = raft.leader() == Some(raft.id())
+            && self.source == Source::Replica
+            && replica.progress().commit_stalled_ms().is_some();
         match self.source {
             _ if raft.is_second_copy() => refuse("is a second copy on this node"),
-            _ if raft.in_touch() => refuse("has a leader, and needs no recovery"),
+            _ if raft.in_touch() && !is_stuck_leader => refuse("has a leader, and needs no recovery"),
             _ if group != GroupId::FIRST && !self.is_trial && lineage.generation(group) != generation => {
                 refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
             }
@@ -224,6 +231,7 @@ mod tests {
             file_settings: None,
             row: None,
             has_epochs: true,
+            other_log: None,
         }
     }
 

@@ -10,8 +10,7 @@ use super::{context::Context, space::Permit};
 use crate::{
     group::{Input, Machine},
     storage::{
-        DatabaseSize,
-        set_aside::Tail,
+        DatabaseSize, Tail,
         tasks::{FileTask, StateTask},
     },
 };
@@ -223,5 +222,5 @@ impl Receiving {
 pub(super) fn copy_aside(cx: &Context) -> StateTask {
     let last = cx.raft().log().last().0;
     warn!("this replica is replaced; its data up to entry {last} is set aside: see `raftdeck recover --set-aside`");
-    StateTask::CopyAside(Tail::of(cx.raft(), cx.persisted))
+    StateTask::CopyAside(Tail::of(cx.raft()))
 }

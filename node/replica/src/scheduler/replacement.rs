@@ -109,7 +109,7 @@ impl Replacement {
                     cx.respond(ticket, Err(refused));
                     return None;
                 }
-                let before = Before::of(cx.raft(), cx.persisted);
+                let before = Before::of(cx.raft());
                 plan.steps.push_back(Task::State(StateTask::Recover(Box::new((order.clone(), before)))));
                 plan.recovery = Some(Recovery { ticket, order, kept: None });
             }

@@ -16,7 +16,6 @@
 use std::io::{self, Read};
 
 use prost::Message as _;
-use raftdeck_jobs::JobId;
 use raftdeck_keys::Keys;
 use raftdeck_machine::SessionLimits;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
@@ -25,14 +24,15 @@ use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    BACKUP,
+    BACKUP, STATE, Tail,
     directory::Files,
     error::StorageError,
     opening::new_machine,
+    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
     sealed::{self, Sealed},
-    set_aside::{Merged, Tail},
     snapshot::{self, CHUNK_BYTES},
     sqlite::{checkpoint, close},
+    state_copy::StateCopy,
     state_store::{self, StateStore},
 };
 use crate::group::{Machine, State, recovery};
@@ -44,9 +44,6 @@ const FORMAT: u8 = 2;
 
 /// Most bytes of a header.
 const HEADER_BYTES_MAX: usize = 8 << 20;
-
-/// Most ids of corrupt jobs in a header or a reply.
-pub const CORRUPT_IDS_MAX: usize = 1_000;
 
 /// More ids than a group gives out on average, and few enough for the ids of a group to last for centuries.
 const LOST_IDS_PER_MS: u64 = 10;
@@ -76,7 +73,7 @@ pub enum BackupError {
     Storage(#[from] StorageError),
 }
 
-/// Copies the state database, so that [`add_entries`] can change it. Calls `between` every few milliseconds, for reads that
+/// Copies the state database, which gives it new indexes. Calls `between` every few milliseconds, for reads that
 /// cannot wait.
 ///
 /// # Errors
@@ -85,30 +82,68 @@ pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<
     snapshot::copy_to(conn, files, BACKUP, between)
 }
 
-/// Applies the end of a replica's log to the copy. Without a quorum, no replica can tell which of these entries were
-/// acknowledged.
+/// Begins the copy of a running replica without a quorum, on the thread of its database. [`finish_salvage`] must follow.
 ///
 /// # Errors
-/// The copy is damaged or cannot be written, or the entries do not continue it.
-pub fn add_entries(files: &dyn Files, store: &StateStore, group: GroupId, tail: Tail) -> Result<(), StorageError> {
-    Merged::open(files, (group, BACKUP), |_, _| tail)?.close(store.storage_id()).map(drop)
+/// The copy cannot be made. The state database has not changed.
+pub fn begin_salvage(
+    files: &dyn Files,
+    group: GroupId,
+    logs: Vec<Tail>,
+    between: &dyn Fn(),
+) -> Result<Salvage, StorageError> {
+    let mut salvage = Salvage::new(group, BACKUP);
+    salvage.logs = logs;
+    salvage.add_state((files, STATE), files, between)?;
+    Ok(salvage)
 }
 
-/// As [`add_entries`], but also removes the jobs that cannot be read from the copy. Returns their ids.
+/// A copy of all that could be read of a group.
+#[derive(Debug)]
+pub struct Exported {
+    pub machine: Machine,
+    /// The last entry of its sources.
+    pub end: LogStart,
+    pub losses: Losses,
+}
+
+/// Makes the copy, for [`seal`]. Returns `None` if there are no entries.
 ///
 /// # Errors
-/// As for [`add_entries`].
-pub fn salvage(files: &dyn Files, store: &StateStore, group: GroupId, tail: Tail) -> Result<Vec<JobId>, StorageError> {
-    let mut merged = Merged::open(files, (group, BACKUP), |_, _| tail)?;
-    let corrupt = merged.drop_corrupt_jobs()?;
-    merged.close(store.storage_id()).map(|_| corrupt)
+/// No state can be read, or a file operation failed.
+pub fn finish_salvage(salvage: Salvage, files: &dyn Files, group: GroupId) -> Result<Option<Exported>, StorageError> {
+    let Some(Salvaged { end, losses }) = salvage.run(Goal::Newest, files)? else { return Ok(None) };
+    let mut state = StateCopy::open(files, group, BACKUP)?;
+    // In this format, the index of a copy counts one entry for each job that it lacks.
+    for _ in 0..losses.job_count() {
+        state.end.index = state.end.index.next();
+        state.machine.apply_nothing(state.end.index.0);
+    }
+    Ok(Some(Exported { machine: state.close("")?, end, losses }))
 }
 
-/// Records in a header which jobs its copy lacks.
+/// Makes the copy of a group from any data directories, in `to`.
+///
+/// # Errors
+/// As for [`finish_salvage`], or the directories belong to different clusters.
+pub fn export(
+    directories: &[&dyn Files],
+    scope: Scope,
+    group: GroupId,
+    to: &dyn Files,
+) -> Result<Option<Exported>, StorageError> {
+    finish_salvage(Salvage::of_directories(directories, scope, group, (to, BACKUP))?, to, group)
+}
+
+/// Records in a header what its copy lacks.
 #[must_use]
-pub fn lacking(header: BackupHeader, corrupt: &[JobId]) -> BackupHeader {
-    let corrupt_ids = corrupt.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
-    BackupHeader { corrupt_jobs: corrupt.len() as u64, corrupt_ids, ..header }
+pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
+    BackupHeader {
+        corrupt_jobs: losses.job_count(),
+        corrupt_ids: losses.listed_ids(),
+        corrupt_tables: losses.tables.iter().cloned().collect(),
+        ..header
+    }
 }
 
 /// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.

@@ -53,14 +53,14 @@ pub(super) fn copy_rows(
     copying.finish().map_err(error)
 }
 
-pub(super) struct Copying<'a> {
+struct Copying<'a> {
     from: &'a Connection,
-    pub(super) tx: Transaction<'a>,
+    tx: Transaction<'a>,
     between: &'a dyn Fn(),
 }
 
 impl<'a> Copying<'a> {
-    pub(super) fn begin(from: &'a Connection, to: &'a Connection, between: &'a dyn Fn()) -> rusqlite::Result<Self> {
+    fn begin(from: &'a Connection, to: &'a Connection, between: &'a dyn Fn()) -> rusqlite::Result<Self> {
         to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
         let copying = Copying { from, tx: Transaction::begin(to)?, between };
         // An index that is made afterwards would read a whole table without a break. Triggers must not run.
@@ -68,13 +68,13 @@ impl<'a> Copying<'a> {
         Ok(copying)
     }
 
-    pub(super) fn finish(self) -> rusqlite::Result<()> {
+    fn finish(self) -> rusqlite::Result<()> {
         self.make(["view", "trigger"])?;
         self.tx.commit()
     }
 
     /// Their names and definitions.
-    pub(super) fn objects(&self, kind: &str) -> rusqlite::Result<Vec<(String, String)>> {
+    fn objects(&self, kind: &str) -> rusqlite::Result<Vec<(String, String)>> {
         let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
         self.from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
     }
@@ -86,7 +86,7 @@ impl<'a> Copying<'a> {
     }
 
     /// An error of the original does not end the transaction.
-    pub(super) fn rows(&self, table: &str, condition: &str) -> Result<(), StorageError> {
+    fn rows(&self, table: &str, condition: &str) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
         (self.between)();
         let mut select = self.from.prepare(&format!("select * from \"{table}\" {condition}")).map_err(&error)?;

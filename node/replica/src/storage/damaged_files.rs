@@ -1,4 +1,4 @@
-//! Keeps a file that a node gives up as `NAME.damaged`, the newest of each name. [`super::set_aside`] reads them.
+//! Keeps a file that a node gives up as `NAME.damaged`, the newest of each name. [`super::salvage`] reads them.
 
 use super::{directory::Files, error::StorageError};
 

@@ -11,6 +11,8 @@ use tokio_rusqlite::{
 
 use super::transaction::{Database, Transaction};
 
+pub(super) const TABLE: &str = "expiries";
+
 pub(super) struct ExpiryCursor {
     pub(super) expiry: Expiry,
     /// No job of these queues is left up to this position in the order of finishing.
@@ -19,7 +21,13 @@ pub(super) struct ExpiryCursor {
 
 /// Whether only the log deletes finished jobs.
 pub(super) fn are_logged(db: &impl Database) -> rusqlite::Result<bool> {
-    db.has_table("expiries")
+    db.has_table(TABLE)
+}
+
+pub(super) fn make_table(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    tx.execute_batch(
+        "create table expiries (expiry blob not null, crc integer not null, after_seq integer not null) strict",
+    )
 }
 
 pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
@@ -27,9 +35,7 @@ pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
         return Ok(());
     }
     if !are_logged(tx)? {
-        tx.execute_batch(
-            "create table expiries (expiry blob not null, crc integer not null, after_seq integer not null) strict",
-        )?;
+        make_table(tx)?;
     }
     if records.expiries.is_empty() {
         return Ok(());

@@ -32,7 +32,7 @@ pub(super) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
     Ok(())
 }
 
-fn read_block(row: &Row<'_>) -> Result<Block, StorageError> {
+pub(super) fn read_block(row: &Row<'_>) -> Result<Block, StorageError> {
     let (record, crc): (_, u32) = (blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?);
     let block = (crc == crc32fast::hash(record)).then(|| Block::decode(record).ok()).flatten();
     block.ok_or_else(|| StorageError::Corrupt(format!("{STATE}: a block of jobs cannot be read")))

@@ -79,7 +79,10 @@ pub(super) fn read_whole(conn: &Connection, row: &Row<'_>) -> Result<Job, Storag
 
 /// Reads the columns `record` and `crc`.
 pub(super) fn read_job(row: &Row<'_>) -> Result<Job, StorageError> {
-    let (record, crc): (_, u32) = (blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?);
+    decode(blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?)
+}
+
+pub(super) fn decode(record: &[u8], crc: u32) -> Result<Job, StorageError> {
     if crc != crc32fast::hash(record) {
         return Err(corrupt("a job's record does not match its checksum"));
     }

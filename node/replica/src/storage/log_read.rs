@@ -20,6 +20,7 @@ use super::{
     log_rows::Row as EntryRow,
     mark::LogEnd,
     sqlite::prepare,
+    tail::{Tail, newest_membership},
     transaction::{Database as _, Transaction},
 };
 
@@ -120,15 +121,6 @@ impl Beginning {
     }
 }
 
-/// The membership as of the last entry.
-pub(super) fn newest_membership<'a>(beginning: &'a Beginning, entries: &'a [Entry]) -> &'a Membership {
-    let newest = entries.iter().rev().find_map(|entry| match &entry.kind {
-        EntryKind::Membership(membership) => Some(&**membership),
-        EntryKind::Noop | EntryKind::Command(_) => None,
-    });
-    newest.unwrap_or(&beginning.start.membership)
-}
-
 /// The part of the stored log that could be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LogRead {
@@ -179,7 +171,7 @@ impl LogRead {
     /// Where the log would begin after a compaction up to one of its entries.
     pub(super) fn beginning_after(&self, index: Index) -> Option<Beginning> {
         let place = self.place(index)?;
-        let membership = newest_membership(&self.beginning, &self.entries[..=place]).clone();
+        let membership = newest_membership(&self.beginning.start, &self.entries[..=place]).clone();
         let start = LogStart { index, term: self.entries[place].term, membership };
         Some(Beginning { start, chain: self.chains[place] })
     }
@@ -191,6 +183,11 @@ impl LogRead {
         entry.ok_or_else(|| StorageError::Corrupt(format!("entry {index} cannot be read a second time")))
     }
 
+    pub(super) fn into_tail(self) -> Tail {
+        let owner = self.owner.map(|owner| owner.storage_id).unwrap_or_default();
+        Tail { start: self.beginning.start, entries: self.entries, owner: Some(owner) }
+    }
+
     /// Whether nothing was ever written to the log.
     pub(super) fn is_untouched(&self) -> bool {
         let empty = self.entries.is_empty() && self.beginning.start.index == Index(0);
@@ -198,7 +195,7 @@ impl LogRead {
     }
 
     pub(super) fn membership(&self) -> &Membership {
-        newest_membership(&self.beginning, &self.entries)
+        newest_membership(&self.beginning.start, &self.entries)
     }
 
     /// The end of this log, without term and vote.

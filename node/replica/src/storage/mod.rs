@@ -46,7 +46,6 @@ mod log_rows;
 mod log_store;
 mod mark;
 pub mod merge;
-mod merge_rows;
 mod opening;
 mod outlook;
 mod payloads;
@@ -55,13 +54,16 @@ pub mod recovery;
 pub mod repair;
 pub mod restore;
 mod retention;
+pub mod salvage;
 pub mod scrub;
 pub mod sealed;
 pub mod search;
 pub mod set_aside;
 pub mod snapshot;
 mod sqlite;
+mod state_copy;
 mod state_store;
+mod tail;
 pub mod tasks;
 mod transaction;
 
@@ -82,6 +84,7 @@ pub use self::{
     retention::general_queues,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     state_store::StateStore,
+    tail::Tail,
 };
 
 /// Term, vote and log.

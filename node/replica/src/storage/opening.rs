@@ -44,12 +44,13 @@ use super::{
     error::StorageError,
     generation::{self, Generations, Promise},
     group_files::{GroupFiles, name_in},
-    log_read::{Beginning, LogRead, Owner, newest_membership, read_after, read_logs, upgrade},
+    log_read::{Beginning, LogRead, Owner, read_after, read_logs, upgrade},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
     recovery, snapshot,
     sqlite::prepare,
     state_store::{self, StateRead, StateStore},
+    tail::newest_membership,
 };
 use crate::group::Machine;
 
@@ -100,24 +101,24 @@ pub struct Opened {
 }
 
 /// The state database as it was found, or why it cannot be used.
-pub(super) enum State {
+enum State {
     Healthy(Connection, Box<StateRead>),
     Corrupt(String),
 }
 
 /// What is to be done with the files.
 #[derive(Default)]
-pub(super) struct Plan {
-    pub(super) beginning: Beginning,
-    pub(super) entries: Vec<Entry>,
-    pub(super) hard: HardState,
+struct Plan {
+    beginning: Beginning,
+    entries: Vec<Entry>,
+    hard: HardState,
     /// Keep the state database; otherwise make a new one.
-    pub(super) keeps_state: bool,
-    pub(super) lacks_state: bool,
+    keeps_state: bool,
+    lacks_state: bool,
     /// Put `log.db` aside and make a new one.
     replaces_log: bool,
     /// What is wrong with the files, to be written to the node's own log.
-    pub(super) why: Option<String>,
+    why: Option<String>,
 }
 
 /// Opens a node's files.
@@ -393,7 +394,7 @@ pub(super) fn open_log(
     Ok((Some(conn), reads))
 }
 
-pub(super) fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
+fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
     let name = name_in(group, STATE);
     let mut conn = files.connect(STATE)?;
     match state_store::read(&mut conn) {
@@ -413,7 +414,7 @@ fn differs_in_one_byte(one: &str, other: &str) -> bool {
 }
 
 /// As [`plan`], but a corrupt entry that the state database has applied costs nothing.
-pub(super) fn plan_group(
+fn plan_group(
     files: &dyn Files,
     group: GroupId,
     read: &LogRead,
@@ -514,8 +515,8 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
 
 impl Plan {
     /// The newest membership in the log.
-    pub(super) fn membership(&self) -> &Membership {
-        newest_membership(&self.beginning, &self.entries)
+    fn membership(&self) -> &Membership {
+        newest_membership(&self.beginning.start, &self.entries)
     }
 
     /// Compacts the entries that did not fit into memory, as far as the state database has applied them.

@@ -2,18 +2,19 @@
 //!
 //! The new database is installed like a snapshot. So a crash leaves the old replica or the new one.
 
-use raftdeck_jobs::JobId;
 use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use super::{
-    GroupFiles, INSTALLING, STATE,
+    GroupFiles, INSTALLING, STATE, Tail,
     damaged_files::{exists, put_aside_as, remove},
     directory::Files,
     error::StorageError,
-    set_aside::{self, ASIDE, Merged, Tail},
+    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+    set_aside::{self, ASIDE},
     snapshot,
+    state_copy::StateCopy,
     state_store::StateStore,
 };
 use crate::group::{
@@ -28,16 +29,15 @@ const REPLACED: &str = "replaced.db";
 #[derive(Clone, Debug)]
 pub struct Before {
     tail: Tail,
-    has_entries: bool,
+    lacks_state: bool,
     term: Term,
     storage: StorageId,
 }
 
 impl Before {
     #[must_use]
-    pub fn of(raft: &Raft, persisted: Index) -> Before {
-        let has_entries = raft.log().last().0 > Index(0);
-        Before { tail: Tail::of(raft, persisted), has_entries, term: raft.term(), storage: raft.storage() }
+    pub fn of(raft: &Raft) -> Before {
+        Before { tail: Tail::of(raft), lacks_state: raft.lacks_state(), term: raft.term(), storage: raft.storage() }
     }
 }
 
@@ -54,8 +54,7 @@ pub struct Recovered {
 pub struct Kept {
     /// The last entry of the source.
     pub last: Index,
-    /// The jobs that are left out.
-    pub corrupt_jobs: Vec<JobId>,
+    pub losses: Losses,
 }
 
 impl Recovered {
@@ -84,20 +83,22 @@ pub fn install(
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,
     order: &Order,
-    before: Before,
+    before: &Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
-    let (mut replaced, is_source) = (before.has_entries.then(|| before.tail.clone()), order.source == Source::Replica);
-    let prepared = prepare(conn, files, store, order, before).and_then(|prepared| {
-        replaced.take_if(|_| !prepared.as_ref().is_ok_and(|new| !is_source || !new.kept.corrupt_jobs.is_empty()));
-        let copy = |tail| set_aside::copy_aside(conn, files, store, order.recovery.group, tail);
-        replaced.clone().map_or(Ok(()), copy)?;
+    let mut has_copy = false;
+    let prepared = prepare(files, store, order, before).and_then(|prepared| {
+        if prepared.as_ref().is_ok_and(|new| order.source != Source::Replica || !new.kept.losses.is_empty()) {
+            has_copy = set_aside::copy_aside(conn, files, store, order.recovery.group, &before.tail)?;
+        }
         Ok(prepared)
     });
     let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.in_group(files.group).to_string())));
     if prepared.is_err() || order.is_trial {
         remove(files, INSTALLING).and_then(|()| remove(files, ASIDE))?;
     } else {
-        replaced.map_or(Ok(()), |_| files.rename(ASIDE, REPLACED)).map_err(StorageError::io(STATE))?;
+        if has_copy {
+            files.rename(ASIDE, REPLACED).map_err(StorageError::io(STATE))?;
+        }
         snapshot::put_in_place(conn, files)?;
         settle(files)?;
     }
@@ -112,43 +113,58 @@ pub(super) fn settle(files: &dyn Files) -> Result<(), StorageError> {
     if exists(files, INSTALLING)? { remove(files, REPLACED) } else { put_aside_as(files, REPLACED, STATE) }
 }
 
+/// Leaves the source as [`INSTALLING`].
+fn salvage(files: &GroupFiles<&dyn Files>, order: &Order, before: &Before) -> Result<Option<Salvaged>, StorageError> {
+    let mut salvage = Salvage::new(order.recovery.group, INSTALLING);
+    match order.source {
+        Source::Replica => {
+            salvage.add_state((files, STATE), files, &|| ())?;
+            salvage.logs.extend([before.tail.clone()]);
+            salvage.logs.extend(order.other_log.clone());
+        }
+        Source::SetAside => {
+            salvage.add_directories(std::slice::from_ref(files), Scope::SetAside, files)?;
+            if before.lacks_state {
+                salvage.logs.push(before.tail.clone());
+            }
+        }
+        Source::Empty => {}
+    }
+    salvage.run(Goal::Newest, files)
+}
+
 fn prepare(
-    conn: &Connection,
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,
     order: &Order,
-    Before { tail, term, storage, .. }: Before,
+    before: &Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
     let group = order.recovery.group;
-    remove(files, INSTALLING)?;
-    let mut merged = match order.source {
-        Source::Replica => {
-            snapshot::copy_to(conn, files, INSTALLING, &|| ())?;
-            Merged::open(files, (group, INSTALLING), |_, _| tail)?
-        }
-        Source::SetAside => set_aside::unpack(files, group, (files, INSTALLING))?,
-        Source::Empty => Merged::open(files, (group, INSTALLING), |_, _| Tail::default())?,
+    let losses = match salvage(files, order, before)? {
+        Some(salvaged) => salvaged.losses,
+        None if order.source == Source::Empty => Losses::default(),
+        None => return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0)))),
     };
-    let last = merged.end.index;
-    if order.source == Source::SetAside && last == Index(0) {
-        return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0))));
+    if !losses.is_empty() && !order.is_trial {
+        warn!(
+            "group {} continues without {} corrupt jobs, and with gaps in the tables {:?}",
+            group.0,
+            losses.job_count(),
+            losses.tables
+        );
     }
-    // With a corrupt job, the new leader could make no snapshot, and so the group would keep a single replica.
-    let needs_repair = order.source == Source::SetAside || merged.has_corrupt_jobs();
-    let corrupt = if needs_repair { merged.drop_corrupt_jobs()? } else { Vec::new() };
-    if let Some(first) = corrupt.first().filter(|_| !order.is_trial) {
-        warn!("group {} continues without {} corrupt jobs; the first is job {first}", group.0, corrupt.len());
-    }
-    let start = match order.begin(&mut merged.machine, &merged.end, (term, storage)) {
+    let mut state = StateCopy::open(files, group, INSTALLING)?;
+    let last = state.end.index;
+    let start = match order.begin(&mut state.machine, &state.end, (before.term, before.storage)) {
         Ok(start) => start,
         Err(refused) => return Ok(Err(refused)),
     };
-    merged.end = start.clone();
-    let machine = merged.close(store.storage_id())?;
+    state.end = start.clone();
+    let machine = state.close(store.storage_id())?;
     let hard = HardState { term: start.term, voted_for: None, damage: None };
     Ok(Ok(Recovered {
         found: Restart { hard, applied: start.index, start, entries: Vec::new() },
         machine,
-        kept: Kept { last, corrupt_jobs: corrupt },
+        kept: Kept { last, losses },
     }))
 }

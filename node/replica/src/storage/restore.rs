@@ -2,7 +2,7 @@
 //! lost its majority.
 //!
 //! The old cluster may still exist, or may have done more than this state shows. So the new cluster has another id, and
-//! the nodes of the two refuse each other's messages. It begins a new [epoch](Machine::await_epoch): whatever lease,
+//! the nodes of the two refuse each other's messages. It begins a new [epoch](raftdeck_machine::Machine::await_epoch): whatever lease,
 //! session or job a client still knows from the old cluster is never taken for one of the new.
 //!
 //! No node starts on the directory of a restore that has not finished, and the next restore empties it.
@@ -13,41 +13,33 @@ use std::{
 };
 
 use raftdeck_placement::Refusal;
-use raftdeck_raft::{
-    Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq,
-};
+use raftdeck_raft::{Damage, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
     wire::BackupSource,
 };
-use tokio_rusqlite::rusqlite::Connection;
 
 use super::{
-    GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, STATE,
+    GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, STATE, Tail,
     backup::{self, BackupError},
+    damaged_files::remove,
     directory::{Directory, Files},
     error::StorageError,
     log_read::move_to_cluster,
     mark::{Mark, Reading},
-    opening::{OpenedGroup, OpenedNode, State, open_for_restore, open_groups, open_log, open_state, plan_group},
-    snapshot, state_store,
+    opening::{OpenedGroup, OpenedNode, open_for_restore, open_groups, open_log},
+    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+    set_aside, snapshot,
+    state_copy::{KEEP_ALL, StateCopy},
+    state_store,
 };
 use crate::{
     first_table::first_table,
-    group::{Command, Machine, bootstrap, recovery},
+    group::{bootstrap, recovery},
 };
 
 /// Indexes that are left out: more than a cluster gives out in a week.
 pub const SKIPPED: u64 = 1_000_000_000;
-
-/// The settings of the new cluster say which jobs are deleted, once it runs.
-pub(super) const KEEP_ALL: JobSettings = JobSettings {
-    keep_finished: u64::MAX,
-    keep_finished_per: None,
-    keep_finished_days: u32::MAX,
-    keep_finished_mb: Some(u64::MAX),
-    queues: BTreeMap::new(),
-};
 
 /// How a restored cluster is to start.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +63,7 @@ pub struct Survivor {
     pub members: BTreeSet<NodeId>,
     /// Its own disk has lost entries, too.
     pub damage: Option<Damage>,
+    pub losses: Losses,
 }
 
 /// Returns the first members of each group of a new cluster, as one of its founders knows them: none where it has no replica.
@@ -203,7 +196,7 @@ fn begin_at_state(
     log_store.set_mark()
 }
 
-/// Reads what a directory has. Does not repair it.
+/// Reads what a directory has. It needs room for a copy of the state, and repairs nothing.
 ///
 /// # Errors
 /// The directory is in use, or nothing can be recovered from it.
@@ -213,23 +206,29 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
         return Err(StorageError::Corrupt("the mark cannot be read".into()));
     };
     let identity = owner(files)?;
-    let (_log, reads) = open_log(files, 1, &identity, false, None)?;
-    let read = &reads[0];
-    let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).unwrap_or_default();
-    let state = open_state(files, GroupId::FIRST, &id)?;
-    let plan = plan_group(files, GroupId::FIRST, read, &marked[0], &state)?;
-    let (last, last_term) =
-        plan.entries.last().map_or((plan.beginning.start.index, plan.beginning.start.term), |e| (e.index, e.term));
-    if last == Index(0) || plan.lacks_state {
-        let why = plan.why.unwrap_or_else(|| "it has no entries".into());
-        return Err(StorageError::Corrupt(format!("nothing is left of the cluster: {why}")));
-    }
-    let committed = match &state {
-        State::Healthy(_, state) if plan.keeps_state => Index(state.machine.applied()),
-        State::Healthy(..) | State::Corrupt(_) => Index(0),
-    };
-    let members = plan.membership().members();
-    Ok(Survivor { identity, last, last_term, committed, members, damage: plan.hard.damage })
+    let salvage = Salvage::of_directories(&[files], Scope::All, GroupId::FIRST, (files, INSTALLING))?;
+    let committed = salvage.applied();
+    let Salvaged { end, losses } = finish(salvage, files)?;
+    remove(files, INSTALLING)?;
+    let mark = &marked[0];
+    let acknowledged = mark.hard.damage.map_or(mark.last, |damage| damage.until.max(mark.last));
+    let damage = (acknowledged > end.index).then_some(Damage { until: acknowledged, term: mark.hard.term });
+    let members = end.membership.members();
+    Ok(Survivor {
+        identity,
+        last: end.index,
+        last_term: end.term,
+        committed: committed.min(end.index),
+        members,
+        damage,
+        losses,
+    })
+}
+
+fn finish(salvage: Salvage, files: &dyn Files) -> Result<Salvaged, StorageError> {
+    salvage
+        .run(Goal::Newest, files)?
+        .ok_or_else(|| StorageError::Corrupt("nothing is left of the cluster: it has no entries".into()))
 }
 
 /// The node that a directory belongs to.
@@ -257,32 +256,19 @@ pub fn recover(
     // The operator has accepted that data may be lost, so an old copy is good enough.
     files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
     let mut opened = open_groups(files, 1, &survivor.identity)?;
+    let salvage = Salvage::of_directories(&[files], Scope::All, GroupId::FIRST, (files, INSTALLING))?;
+    let Salvaged { end, losses } = finish(salvage, files)?;
     // From now on, no node of the old cluster can reach this one.
     move_to_cluster(&opened.log, cluster_id)?;
-    let OpenedGroup { found, machine, state, .. } = &mut opened.groups[0];
-    for entry in &found.entries {
-        apply(state, machine, entry)?;
+    let OpenedGroup { found, machine, state, state_store } = &mut opened.groups[0];
+    if !losses.is_empty() {
+        let log = Tail { start: found.start.clone(), entries: found.entries.clone(), owner: None };
+        set_aside::keep(state, files, state_store, GroupId::FIRST, &log)?;
     }
+    *machine = StateCopy::open(files, GroupId::FIRST, INSTALLING)?.close(&found.storage_id)?;
+    snapshot::put_in_place(state, files)?;
     recovery::forget_addresses(machine);
     recovery::keep_settings(machine, &ClusterSettings::of(file, RetentionScope::Cluster));
-    let term = found.hard.term;
+    let term = found.hard.term.max(end.term);
     begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
-}
-
-/// Applies an entry, unless the state has it already.
-pub(super) fn apply(conn: &Connection, machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
-    let index = entry.index.0;
-    if index <= machine.applied() {
-        return Ok(());
-    }
-    match &entry.kind {
-        EntryKind::Noop | EntryKind::Membership(_) => machine.apply_nothing(index),
-        EntryKind::Command(bytes) => {
-            let command = Command::decode(bytes);
-            let command = command.map_err(|e| StorageError::Corrupt(format!("entry {index} cannot be read: {e}")))?;
-            state_store::supply(conn, machine, |machine| machine.absent(&command))?;
-            let _ = machine.apply(index, &command); // No client waits for the answers.
-        }
-    }
-    Ok(())
 }

@@ -24,7 +24,7 @@ use super::{
     damaged_files,
     directory::Files,
     error::StorageError,
-    sealed,
+    salvage, sealed,
     sqlite::{checkpoint, close, prepare},
     state_store::{self, StateStore},
 };
@@ -72,7 +72,7 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
             files.remove(&format!("{name}{suffix}")).map_err(io)?;
         }
     }
-    Ok(())
+    [INSTALLING, BACKUP].into_iter().try_for_each(|output| salvage::sweep(files, output))
 }
 
 /// Copies the state database. Runs on the thread of the database, so nothing is written to it meanwhile. Calls `between` every few

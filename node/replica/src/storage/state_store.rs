@@ -106,7 +106,7 @@ pub(super) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     Ok(read)
 }
 
-fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+pub(super) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     tx.execute_batch(SCHEMA)?;
     for table in Machine::new().tables() {
         let Schema { table, key, key_kind, has_record } = table.schema();
@@ -133,13 +133,10 @@ pub(super) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
 }
 
 fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, StorageError> {
-    let mut machine = Machine::new();
     let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
-        return Ok(StateRead { owner: None, position: None, machine, uses_blocks });
+        return Ok(StateRead { owner: None, position: None, machine: Machine::new(), uses_blocks });
     };
-    for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
-        read_table(conn, table, |table, key, record| table.load(key, record))?;
-    }
+    let machine = load_tables(conn)?;
     let restore = |live: &mut dyn Iterator<Item = Stored>| {
         machine.restore_with(applied, &meta, |state| {
             state.keys.restore();
@@ -154,6 +151,15 @@ fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, Stora
     let mut machine = machine.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
     supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
     Ok(StateRead { owner: Some(owner), position, machine, uses_blocks })
+}
+
+/// A machine with the rows of its small tables, which has yet to be restored.
+pub(super) fn load_tables(conn: &Connection) -> Result<Machine, StorageError> {
+    let mut machine = Machine::new();
+    for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
+        read_table(conn, table, |table, key, record| table.load(key, record))?;
+    }
+    Ok(machine)
 }
 
 /// Gives a machine the values of keys that it lacks.
@@ -199,7 +205,7 @@ pub(super) struct Head {
     owner: String,
     pub(super) applied: u64,
     position: Option<Position>,
-    pub(super) meta: Meta,
+    meta: Meta,
 }
 
 /// Whether a closed database has no state, for certain. Does not change it.
@@ -231,12 +237,7 @@ pub(super) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError>
         .map_err(&error)?;
     let Some((owner, applied, meta)) = meta else { return Ok(None) };
     let applied = applied.cast_unsigned();
-    let position =
-        read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(blob(r, 0)?))?;
-    let position = position.into_iter().next().map(|PositionRecord { index, term, membership, installed }| Position {
-        start: LogStart { index: Index(index), term: Term(term), membership },
-        installed,
-    });
+    let position = read_position(conn)?;
     if let Some(position) = position.as_ref().filter(|p| p.start.index != Index(applied)) {
         let index = position.start.index;
         return Err(StorageError::Corrupt(format!(
@@ -244,6 +245,15 @@ pub(super) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError>
         )));
     }
     Ok(Some(Head { owner, applied, position, meta: unpack(&meta)? }))
+}
+
+pub(super) fn read_position(conn: &Connection) -> Result<Option<Position>, StorageError> {
+    let position =
+        read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(blob(r, 0)?))?;
+    Ok(position.into_iter().next().map(|PositionRecord { index, term, membership, installed }| Position {
+        start: LogStart { index: Index(index), term: Term(term), membership },
+        installed,
+    }))
 }
 
 /// The bootstrap or recovery from which a database descends.
@@ -549,7 +559,7 @@ fn pack_into(packed: &mut Vec<u8>, record: &[u8]) {
     packed.extend(record);
 }
 
-fn pack<T: Serialize>(value: &T) -> Vec<u8> {
+pub(super) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     let mut packed = Vec::new();
     pack_into(&mut packed, &raftdeck_machine::encode_record(value));
     packed
@@ -563,6 +573,6 @@ pub(super) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
     record.map(|(_, record)| record).ok_or_else(corrupt)
 }
 
-fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, StorageError> {
+pub(super) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, StorageError> {
     raftdeck_machine::decode_record(checked(packed)?).map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))
 }

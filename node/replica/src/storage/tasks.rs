@@ -15,13 +15,12 @@ use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use super::{
-    DatabaseSize, Files, GroupFiles, Record, STATE, StateStore, StorageError, give_up,
+    DatabaseSize, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
     recovery::{self, Before, Recovered},
     repair::{self, Verdict},
     scrub::{self, Cursor, Scrubbed},
     sealed::{self, Sealed},
-    set_aside::{self, Tail},
-    snapshot,
+    set_aside, snapshot,
 };
 use crate::group::{Changes, Machine, Refused, recovery::Order};
 
@@ -304,7 +303,7 @@ impl GroupDisk<'_> {
             StateTask::Freeze => sealed::freeze(conn, files).map(|bytes| StateDone::Frozen { bytes }),
             StateTask::Thaw => sealed::thaw(conn).map(ended),
             StateTask::Install => snapshot::put_in_place(conn, files).map(|()| StateDone::Installed),
-            StateTask::CopyAside(tail) => set_aside::keep(conn, files, store, *group, tail).map(ended),
+            StateTask::CopyAside(tail) => set_aside::keep(conn, files, store, *group, &tail).map(ended),
             StateTask::MoveAside { bytes_max } if self.size(STATE)? + self.wal_bytes()? > bytes_max => {
                 warn!("the corrupt state database is deleted, because its replacement needs the disk space");
                 Ok(StateDone::Ended)
@@ -313,7 +312,7 @@ impl GroupDisk<'_> {
             StateTask::Clear => snapshot::install_empty(conn, files).map(ended),
             StateTask::Recover(recovery) => {
                 let (order, before) = *recovery;
-                Ok(StateDone::Recovered(Box::new(recovery::install(conn, files, store, &order, before)?)))
+                Ok(StateDone::Recovered(Box::new(recovery::install(conn, files, store, &order, &before)?)))
             }
             StateTask::StartOver(index) => Err(give_up(files.files, index)),
             StateTask::Exit(error) => Err(error),

@@ -13,7 +13,7 @@ use raftdeck_replica::{
         recovery::{Order, Source},
     },
     scheduler::Request,
-    storage::set_aside::Tail,
+    storage::Tail,
 };
 use raftdeck_shared::groups::job_id_offset;
 use raftdeck_types::ordered::Collect as _;
@@ -143,8 +143,7 @@ impl Cluster {
         };
         let id = self.ids().into_iter().filter(|id| self.corrupt != Some(*id)).find(is_complete)?;
         let (node, up) = (&self.nodes[&id], self.nodes[&id].up.as_ref()?);
-        let (database, index) =
-            node.disk.back_up(self.group, Tail::of(up.scheduler.replica().raft(), up.scheduler.persisted())).ok()?;
+        let (database, index) = node.disk.back_up(self.group, Tail::of(up.scheduler.replica().raft())).ok()?;
         (index > self.base().0).then_some(Copy { database, index })
     }
 

@@ -15,9 +15,9 @@ use raftdeck_replica::{
     group::Machine,
     storage::{
         self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, LOG, LogStore, StateStore, StorageError,
+        Tail,
         backup::{self, BackupError},
         restore,
-        set_aside::Tail,
         tasks::{Done, GroupDisk, LogDone, LogTask, StateTask, Task},
     },
 };
@@ -263,9 +263,11 @@ impl Disk {
 
     /// The database of a backup, and its last entry.
     pub(crate) fn back_up(&self, group: GroupId, tail: Tail) -> Result<(Vec<u8>, u64), StorageError> {
-        let (open, files) = (self.open.as_ref().expect("the node is up"), &self.drive);
-        backup::copy(&open.state_conn, files, &|| ())?;
-        backup::add_entries(files, &open.state, group, tail)?;
+        let files = &self.drive;
+        let exported = backup::finish_salvage(backup::begin_salvage(files, group, vec![tail], &|| ())?, files, group)?;
+        if !exported.is_some_and(|exported| exported.losses.is_empty()) {
+            return Err(StorageError::Corrupt("the replica is empty or lacks records".into()));
+        }
         let index = backup::seal(files)?.1.index;
         Ok((files.save().remove(BACKUP).expect("it was sealed"), index))
     }

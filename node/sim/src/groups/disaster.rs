@@ -135,5 +135,6 @@ fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Res
         file_settings: None,
         row: None,
         has_epochs: true,
+        other_log: None,
     }))
 }

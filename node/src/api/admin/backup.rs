@@ -6,11 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_host::clock::wall_ms;
-use raftdeck_jobs::JobId;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::Refused,
-    storage::{BACKUP, Files, STATE, StorageError, backup, sealed::Sealed, set_aside::Tail},
+    storage::{BACKUP, Files, STATE, StorageError, Tail, backup, salvage::Losses, sealed::Sealed},
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, RetentionScope},
@@ -25,7 +24,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::info;
 
-use crate::{api::state_db::StateDb, context::NodeContext, handle::RequestError};
+use crate::{
+    api::{state_db::StateDb, tails},
+    context::NodeContext,
+    handle::RequestError,
+};
 
 pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
 
@@ -83,7 +86,7 @@ impl Backup {
     }
 
     async fn make_and_send(&self, request: BackupRequest) -> Result<(), Status> {
-        let BackupRequest { min_index, with_log, without_corrupt_jobs, .. } = request;
+        let BackupRequest { min_index, with_log, without_corrupt_jobs, log_node } = request;
         let mut replica_state = self.context.handle.replica_state();
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
@@ -91,11 +94,17 @@ impl Backup {
         if !timeout(self.context.limit(CATCH_UP_TIMEOUT), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
-        let (sealed, corrupt) = if with_log {
-            let corrupt = self.copy_with_log(without_corrupt_jobs).await?;
-            (Arc::new(self.on_disk(backup::seal).await?.0), corrupt)
+        let (sealed, losses) = if with_log {
+            let losses = self.salvage(log_node).await?;
+            if !losses.is_empty() && !without_corrupt_jobs {
+                return Err(failed(
+                    &StorageError::Corrupt(format!("{STATE}: some records have no good copy"))
+                        .in_group(self.context.group),
+                ));
+            }
+            (Arc::new(self.on_disk(backup::seal).await?.0), losses)
         } else {
-            (self.freeze().await?, Vec::new())
+            (self.freeze().await?, Losses::default())
         };
         let header = backup::describe(&sealed);
         if header.index < min_index {
@@ -109,7 +118,7 @@ impl Backup {
             origin: origin.map_err(|error| Status::unavailable(error.to_string()))?,
             at_ms: wall_ms(),
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
-            ..backup::lacking(header, &corrupt)
+            ..backup::lacking(header, &losses)
         };
         if self.context.group == GroupId::FIRST {
             let mut settings = ClusterFile::clone(&self.context.effective_file());
@@ -145,30 +154,36 @@ impl Backup {
         }
     }
 
-    async fn copy(&self) -> Result<(), Status> {
+    async fn check_room(&self) -> Result<(), Status> {
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();
         if !self.context.free_space.now().has_room_for(bytes) {
             let (mb, space) = (bytes / MB, self.context.free_space.now());
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
+        Ok(())
+    }
+
+    async fn copy(&self) -> Result<(), Status> {
+        self.check_room().await?;
         let files = Arc::clone(&self.state_db.files);
         let copied = self.state_db.thread.copy(move |conn, between| backup::copy(conn, &*files, between)).await;
         copied.map_err(|error| failed(&error))
     }
 
-    /// The log is read first: the state database only advances, so there is no gap between the two. Returns the jobs that are
-    /// left out.
-    async fn copy_with_log(&self, without_corrupt_jobs: bool) -> Result<Vec<JobId>, Status> {
-        let tail = self.context.handle.query(|replica, persisted| Tail::of(replica.raft(), persisted)).await;
-        let tail = tail.map_err(|error| Status::unavailable(error.to_string()))?;
-        self.copy().await?;
-        let store = self.state_db.store.with_retention(self.context.retention());
+    /// The logs are read first: the state database only advances, so there is no gap between them and the state.
+    async fn salvage(&self, log_node: Option<u64>) -> Result<Losses, Status> {
         let group = self.context.group;
-        if without_corrupt_jobs {
-            return self.on_disk(move |files| backup::salvage(files, &store, group, tail)).await;
-        }
-        self.on_disk(move |files| backup::add_entries(files, &store, group, tail).map(|()| Vec::new())).await
+        let own = self.context.handle.query(|replica, _| Tail::of(replica.raft())).await;
+        let mut logs = vec![own.map_err(|error| Status::unavailable(error.to_string()))?];
+        logs.extend(tails::fetch(&self.context, group, log_node).await?);
+        self.check_room().await?;
+        let files = Arc::clone(&self.state_db.files);
+        let begun = self.state_db.thread.copy(move |_, between| backup::begin_salvage(&*files, group, logs, between));
+        let salvage = begun.await.map_err(|error| failed(&error))?;
+        let losses =
+            self.on_disk(move |files| Ok(backup::finish_salvage(salvage, files, group)?.map(|copy| copy.losses)));
+        losses.await?.ok_or_else(|| Status::unavailable("its replica has no entries"))
     }
 
     async fn send_database(&self, sealed: Arc<Sealed>) -> Result<(), Status> {

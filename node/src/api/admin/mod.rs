@@ -29,6 +29,7 @@ use super::{
     call::{self, Record, refusal::as_final, scope},
     etcd::Store,
     state_db::StateDb,
+    tails,
 };
 use crate::{
     access::{Caller, Resource},
@@ -207,6 +208,15 @@ impl Admin for AdminService {
                 .await?;
         }
         Ok(Response::new(wire::EndHoldReply { was_held }))
+    }
+
+    async fn read_tail(
+        &self,
+        request: Request<wire::ReadTailRequest>,
+    ) -> Result<Response<wire::ReadTailReply>, Status> {
+        let after = Index(request.get_ref().after);
+        let page = self.context.handle.query(move |replica, _| tails::page(replica.raft(), after));
+        page.await.map(Response::new).map_err(|e| stopping(&e))
     }
 
     async fn summarize_keys(

@@ -6,14 +6,17 @@ use raftdeck_placement::Recovery;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{
     group::recovery::{Order, Source},
-    storage::{backup::CORRUPT_IDS_MAX, recovery::Kept},
+    storage::recovery::Kept,
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::GroupsService;
-use crate::{access::Caller, api::call::refusal::refused};
+use crate::{
+    access::Caller,
+    api::{call::refusal::refused, tails},
+};
 
 impl GroupsService {
     pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
@@ -51,6 +54,7 @@ impl GroupsService {
         let file_settings = Some(self.context.config.borrow().file_settings());
         let has_epochs = self.context.handle.query(|first, _| first.machine().format().has(Feature::Epochs)).await;
         let has_epochs = has_epochs.map_err(|error| refused(&self.context, &error))?;
+        let other_log = tails::fetch(&self.context, recovery.group, request.log_node).await?;
         let order = Order {
             recovery,
             source,
@@ -60,15 +64,15 @@ impl GroupsService {
             file_settings,
             row,
             has_epochs,
+            other_log,
         };
         let kept = handle.recover(order, lineage).await;
-        let Kept { last, corrupt_jobs } = kept.map_err(|error| refused(&self.context, &error))?;
-        let corrupt_ids = corrupt_jobs.iter().take(CORRUPT_IDS_MAX).map(|job| job.0).collect();
+        let Kept { last, losses } = kept.map_err(|error| refused(&self.context, &error))?;
         Ok(RecoverReply {
             last: last.0,
-            corrupt_jobs: corrupt_jobs.len() as u64,
-            corrupt_ids,
-            corrupt_tables: Vec::new(),
+            corrupt_jobs: losses.job_count(),
+            corrupt_ids: losses.listed_ids(),
+            corrupt_tables: losses.tables.into_iter().collect(),
         })
     }
 }

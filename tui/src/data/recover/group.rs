@@ -14,6 +14,7 @@ use raftdeck_control::{
     failure::{Failure, print_to_stderr},
     text::count,
 };
+use raftdeck_replica::storage::salvage::Losses;
 use raftdeck_shared::{
     ids::GroupId,
     wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
@@ -23,7 +24,10 @@ use serde_json::json;
 use super::Recover;
 use crate::{
     Out,
-    data::backup::{corrupt_line, patiently},
+    data::{
+        backup::patiently,
+        salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank},
+    },
 };
 
 /// A busy node may have the newest log, so it gets more time than for `status`.
@@ -43,6 +47,8 @@ struct Plan {
     lost: Vec<String>,
     /// The running replica with the newest log, if the group is to continue from something else.
     passed_over: Option<(String, GroupStatus)>,
+    /// A replica without its state whose log is longer, and its last entry.
+    other_log: Option<(String, u64)>,
 }
 
 /// The plan of each group, with what its trial has kept.
@@ -94,15 +100,18 @@ async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan
     }
     let others = view.rows.iter().filter_map(|row| plan(view, id, args, Some(&row.name())).ok());
     let equals = others
-        .filter(|other| other.name != chosen.name && !other.own.second_copy && end(&other.own) == end(&chosen.own));
+        .filter(|other| other.name != chosen.name && !other.own.second_copy && rank(&other.own) == rank(&chosen.own));
     let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
     for other in Vec::from_iter(equals) {
-        let corrupt_jobs = kept.as_ref().map_or(u64::MAX, |kept| kept.corrupt_jobs);
-        if corrupt_jobs == 0 {
+        let losses = kept.as_ref().map(losses_of);
+        // The followers of a leader that cannot commit would refuse.
+        if losses.as_ref().is_some_and(Losses::is_empty) || is_stuck_leader(chosen, &chosen.own) {
             break;
         }
         match trial(target, &other).await? {
-            Ok(its) if its.corrupt_jobs < corrupt_jobs => (*chosen, kept) = (other, Some(its)),
+            Ok(its) if losses.is_none_or(|losses| losses_of(&its).weight() < losses.weight()) => {
+                (*chosen, kept) = (other, Some(its))
+            }
             Ok(_) => {}
             Err(why) => whys.push(why),
         }
@@ -113,24 +122,33 @@ async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan
     if whys.is_empty() {
         return Ok(kept);
     }
-    if kept.corrupt_jobs == 0 {
+    if losses_of(&kept).is_empty() {
         print_to_stderr(&format!("group {group}: not used: {failed}"));
         return Ok(kept);
     }
-    let jobs = count(kept.corrupt_jobs as usize, "corrupt job");
+    let jobs = match kept.corrupt_jobs {
+        0 => "corrupt tables".to_owned(),
+        jobs => count(jobs as usize, "corrupt job"),
+    };
     let how = format!("try again, or recover this group alone from {name}: `raftdeck recover {name} --group {group}`");
     Err(format!("group {group}: {name} has {jobs}, and an equal replica failed: {failed}; {how}").into())
 }
 
 /// The inner error is a failure of this replica. The outer one means that the group may have a leader, so that no replica is used.
 async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Failure>, Failure> {
-    let has_no_leader = || until(target, plan, "still hears a leader", |own| !own.in_touch);
+    let has_no_leader =
+        || until(target, plan, "still hears a leader", |own| !own.in_touch || is_stuck_leader(plan, own));
     has_no_leader().await?;
     let tried = ask_node(target, plan, true).await;
     if tried.is_err() {
         has_no_leader().await?;
     }
     Ok(tried)
+}
+
+/// The node decides; this only ends the wait for it.
+fn is_stuck_leader(plan: &Plan, own: &GroupStatus) -> bool {
+    own.leader == plan.request.node && own.commit_stalled_ms > 0
 }
 
 fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
@@ -148,11 +166,17 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
             let node = view.row(name)?.id();
             replicas().find(|(status, _)| Some(status.node) == node).ok_or_else(|| format!("{name} does not answer"))?
         }
-        None => replicas().max_by_key(|(status, own)| rank(group, status, own)).ok_or("no node answers")?,
+        None => replicas().max_by_key(|(status, own)| preference(group, status, own)).ok_or("no node answers")?,
     };
     let name = view.name_of(status.node);
     let source = match () {
         () if args.set_aside => RecoverySource::SetAside,
+        () if group.state == State::Lost && id == GroupId::FIRST && !args.empty => {
+            let how = format!(
+                "`raftdeck recover {name} --set-aside --group 1` reads the files that it has set aside; otherwise restore a backup"
+            );
+            return Err(format!("group 1 has no replica, and cannot begin empty: {how}").into());
+        }
         () if args.empty || group.state == State::Lost => RecoverySource::Empty,
         () if has_data(own) => RecoverySource::Replica,
         () if replicas().any(|(_, its)| its.lacks_state) && !replicas().any(|(_, its)| has_data(its)) => {
@@ -166,6 +190,11 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
         }
     };
     let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
+    let longer = match source {
+        RecoverySource::Replica => longer_log(own, replicas().map(|(status, its)| (status.node, its))),
+        RecoverySource::SetAside | RecoverySource::Empty => None,
+    };
+    let other_log = longer.map(|(node, its)| (view.name_of(node), its.last));
     let answering = view.statuses().map(|status| status.node).collect();
     let request = RecoverRequest {
         group: number,
@@ -174,32 +203,28 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
         source: source.into(),
         answering,
         trial: false,
-        log_node: None,
+        log_node: longer.map(|(node, _)| node),
     };
     // A replica that answers, is whole, and has no more than this one hides nothing.
     let is_covered = |node: u64| {
-        let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && end(its) <= end(own);
+        let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && rank(its) <= rank(own);
         source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
     };
     let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
     let api = view.row(&name)?.member.api.clone();
     let passed_over = replicas()
         .filter(|(_, its)| {
-            has_data(its) && !its.second_copy && (source != RecoverySource::Replica || end(its) > end(own))
+            has_data(its) && !its.second_copy && (source != RecoverySource::Replica || rank(its) > rank(own))
         })
-        .max_by_key(|(status, its)| rank(group, status, its))
+        .max_by_key(|(status, its)| preference(group, status, its))
         .map(|(status, its)| (view.name_of(status.node), its.clone()));
-    Ok(Plan { request, name, api, own: own.clone(), lost, passed_over })
+    Ok(Plan { request, name, api, own: own.clone(), lost, passed_over, other_log })
 }
 
-/// As in an election, the newest log has most of what was committed.
-fn rank(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
+/// Of equal sources, the one that the group would keep anyway.
+fn preference(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
     let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
-    (!own.second_copy, end(own), is_placed, !status.draining.contains(&status.node))
-}
-
-fn end(own: &GroupStatus) -> (u32, u64, u64) {
-    (own.generation, own.last_term, own.last)
+    (rank(own), own.leader == status.node, is_placed, !status.draining.contains(&status.node))
 }
 
 async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverReply, Failure> {
@@ -243,13 +268,16 @@ async fn until(
 
 /// Prints what the group continues with, and what may be missing.
 fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<(), Failure> {
-    let RecoverReply { last, corrupt_jobs, corrupt_ids, .. } = kept;
-    let Plan { request, name, own, lost, passed_over, .. } = plan;
+    let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept;
+    let Plan { request, name, own, passed_over, other_log, .. } = plan;
+    let losses = losses_of(kept);
+    let used_log = other_log.as_ref().filter(|(_, its_last)| its_last == last).map(|(node, _)| node);
+    let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
     let (group, source) = (request.group, request.source());
     let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
     let json = json!({
         "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
-        "recovered": is_done, "corrupt_jobs": corrupt_jobs, "corrupt_ids": corrupt_ids,
+        "recovered": is_done, "corrupt_jobs": corrupt_jobs, "corrupt_ids": corrupt_ids, "corrupt_tables": corrupt_tables,
         "passed_over": passed_over.as_ref().map(|(node, its)| json!({ "node": node, "last": its.last })),
         "source": match source {
             RecoverySource::Replica => "replica",
@@ -269,7 +297,11 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
         };
         let (with, missing) = match source {
             RecoverySource::Replica => {
-                (format!("with its log{up_to}{}", jobs(own)), format!("what only {} had", lost.join(", ")))
+                let with = match used_log {
+                    Some(node) => format!("with its state and the log of {node}{up_to}"),
+                    None => format!("with its log{up_to}{}", jobs(own)),
+                };
+                (with, format!("what only {} had", lost.join(", ")))
             }
             RecoverySource::SetAside => {
                 (format!("with the files that it set aside{up_to}"), "all that came later".into())
@@ -289,8 +321,17 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
         if own.damaged && source == RecoverySource::Replica {
             lines.push(format!("  the disk of {name} has lost entries, too"));
         }
-        lines.extend((*corrupt_jobs > 0).then(|| format!("  {}", corrupt_line(*corrupt_jobs, corrupt_ids, is_done))));
-        if has_data(own) && (source != RecoverySource::Replica || *corrupt_jobs > 0) {
+        let ids_max = if is_done { usize::MAX } else { IDS_SHOWN };
+        lines.extend(loss_lines(&losses, ids_max).iter().map(|line| format!("  {line}")));
+        if let (Some((node, its_last)), None) = (other_log, used_log) {
+            let how = if is_done {
+                format!("`raftdeck recover {node} --set-aside` reads it")
+            } else {
+                format!("to keep it, stop the nodes and run `raftdeck recover {node} --merge` instead")
+            };
+            lines.push(format!("  not used: the log of {node} up to index {its_last}; {how}"));
+        }
+        if has_data(own) && (source != RecoverySource::Replica || !losses.is_empty()) {
             lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
         }
         if let Some((node, its)) = passed_over {
@@ -306,6 +347,6 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
     })
 }
 
-fn has_data(replica: &GroupStatus) -> bool {
-    replica.last > 0 && !replica.lacks_state
+fn losses_of(reply: &RecoverReply) -> Losses {
+    Losses::from_wire(reply.corrupt_jobs, &reply.corrupt_ids, &reply.corrupt_tables)
 }

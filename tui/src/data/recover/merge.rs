@@ -5,37 +5,39 @@ use std::path::PathBuf;
 use raftdeck_control::{failure::Failure, text::count};
 use raftdeck_replica::storage::{
     Directory, Files, Identity,
-    merge::{self, GroupOutcome},
+    merge::{GroupOutcome, Merge},
 };
 use raftdeck_shared::cluster::{ClusterFile, NodeEntry};
 use serde_json::{Value, json};
 
-use crate::Out;
+use crate::{
+    Out,
+    data::salvage::{IDS_SHOWN, loss_lines},
+};
 
-pub(super) fn check_sources(others: &[PathBuf]) -> Result<(), Failure> {
-    if others.is_empty() {
-        return Err("--merge: expected the data directory of at least one other node".into());
-    }
+pub(super) fn open_all(others: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
     if let Some(path) = others.iter().find(|path| !path.is_dir()) {
         return Err(format!("{}: expected the data directory of a node", path.display()).into());
     }
-    Ok(())
+    Ok(others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?)
 }
 
+/// The node's own directory is the first.
 pub(super) fn run(
     file: &ClusterFile,
     node: &NodeEntry,
-    own: &Directory,
-    others: &[PathBuf],
+    directories: &[Directory],
+    accepts_losses: bool,
     out: &Out,
 ) -> Result<(), Failure> {
-    let others: Vec<Directory> = others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?;
-    let others = Vec::from_iter(others.iter().map(|directory| directory as &dyn Files));
+    let own = &directories[0];
+    let directories = &Vec::from_iter(directories.iter().map(|directory| directory as &dyn Files));
     let temp_dir = tempfile::tempdir()?;
-    let scratch = Directory::open(&temp_dir.path().join("copies"))?;
+    let scratch = &Directory::open(&temp_dir.path().join("copies"))?;
     let identity = Identity { cluster_id: file.cluster_id.clone(), node: node.id };
     let name = &node.name;
-    let outcomes = merge::install(own, file.groups.count, &identity, &others, &scratch)
+    let outcomes = Merge { directories, scratch, accepts_losses }
+        .install(file.groups.count, &identity)
         .map_err(|error| format!("{name}: {error}"))?;
     own.give_to_owner()?;
 
@@ -43,7 +45,7 @@ pub(super) fn run(
         let mut lines = Vec::from_iter(outcomes.iter().map(line));
         if outcomes.is_empty() {
             lines.push(format!("{name} has the state of every group; there is nothing to merge"));
-        } else if outcomes.iter().any(|outcome| outcome.state.is_ok()) {
+        } else if outcomes.iter().any(is_installed) {
             lines.push(format!(
                 "start {name} and the other nodes; if they elect no leader, repeat this for another node"
             ));
@@ -52,6 +54,12 @@ pub(super) fn run(
     })?;
     if outcomes.iter().any(|outcome| outcome.state.is_err()) {
         return Err("not every group was merged: name more directories, try another node, or restore a backup".into());
+    }
+    if !outcomes.iter().all(is_installed) {
+        return Err(
+            "not every group was merged: name more directories, or give up these records with --accept-data-loss"
+                .into(),
+        );
     }
     Ok(())
 }
@@ -62,7 +70,10 @@ fn to_json(outcome: &GroupOutcome) -> Value {
             "group": outcome.group.0,
             "applied": state.applied.0,
             "live_jobs": state.live_jobs,
-            "corrupt_jobs": Vec::from_iter(state.corrupt_jobs.iter().map(|job| job.0)),
+            "corrupt_jobs": Vec::from_iter(state.losses.jobs.iter().map(|job| job.0)),
+            "unnamed_jobs": state.losses.unnamed_jobs,
+            "corrupt_tables": state.losses.tables,
+            "installed": state.is_installed,
         }),
         Err(error) => json!({ "group": outcome.group.0, "error": error.to_string() }),
     }
@@ -75,9 +86,17 @@ fn line(outcome: &GroupOutcome) -> String {
         Err(error) => return format!("group {group}: cannot be merged: {error}"),
     };
     let jobs = count(state.live_jobs, "unfinished job");
-    let line = format!("group {group}: merged and verified the state as of entry {}, with {jobs}", state.applied);
-    match state.corrupt_jobs.len() {
-        0 => line,
-        corrupt => format!("{line}; no node has a good copy of {}: --json lists them", count(corrupt, "job")),
-    }
+    let applied = state.applied;
+    let verdict = match (state.is_installed, state.losses.is_empty()) {
+        (true, true) => format!("merged and verified the state as of entry {applied}, with {jobs}"),
+        (true, false) => format!("merged what is left of the state as of entry {applied}, with {jobs}"),
+        (false, _) => format!("cannot be merged without a loss; {jobs} can be saved"),
+    };
+    let mut lines = vec![format!("group {group}: {verdict}")];
+    lines.extend(loss_lines(&state.losses, if state.is_installed { usize::MAX } else { IDS_SHOWN }));
+    lines.join("\n  ")
+}
+
+fn is_installed(outcome: &GroupOutcome) -> bool {
+    outcome.state.as_ref().is_ok_and(|state| state.is_installed)
 }

@@ -1,16 +1,16 @@
 //! `recover`: the way back when most nodes of a cluster are lost for good. A node that is left becomes a new cluster of one.
-//! `group` continues single groups instead, `set_aside` reads what a node has given up, and `merge` rebuilds a state from several nodes.
+//! `group` continues single groups instead, `export` writes a backup of what nodes have left, and `merge` rebuilds a state from several nodes.
 //!
 //! What only the lost nodes had is lost. So the command first says what the node has, and changes something only if that is
 //! accepted. The new cluster has another id: lost nodes that return can neither join nor disturb it.
 
+mod export;
 mod group;
 mod merge;
-mod set_aside;
 
 use std::{path::PathBuf, sync::Arc};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use futures_util::future::join_all;
 use raftdeck_control::{
     caller::{Buffer, Caller},
@@ -26,6 +26,7 @@ use raftdeck_control::{
 use raftdeck_replica::storage::{
     Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
     restore::{Survivor, recover, survey},
+    salvage::Scope,
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, NodeEntry},
@@ -34,10 +35,15 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
-use super::restore::{blocking, check_founder, check_id, node_of_file};
+use self::export::Export;
+use super::{
+    restore::{blocking, check_founder, check_id, node_of_file},
+    salvage::{IDS_SHOWN, loss_lines},
+};
 use crate::Out;
 
 #[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("files").args(["set_aside", "merge"]))]
 pub struct Recover {
     /// Surviving node to recover from. With --group, the default is the one with the newest log
     #[arg(required_unless_present = "group")]
@@ -51,8 +57,8 @@ pub struct Recover {
     /// List the data files that NODE has set aside (`*.damaged`); with --group, recover from them
     #[arg(long, requires = "node")]
     set_aside: bool,
-    /// Export the files that were set aside as a backup
-    #[arg(long, value_name = "FILE", requires = "set_aside")]
+    /// Write what --set-aside or --merge can read to a backup, and change no node
+    #[arg(long, value_name = "FILE", requires = "files")]
     to: Option<PathBuf>,
     /// Rebuild the lost state of the stopped NODE from the corrupt files of several nodes. Name copies of their data directories, unless
     /// `up` created them
@@ -62,7 +68,7 @@ pub struct Recover {
     /// lists only this node
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Perform the recovery instead of printing what would be lost; --merge and --to do not need it
+    /// Perform the recovery instead of printing what would be lost; --merge needs it only to give up records, and --to never
     #[arg(long)]
     accept_data_loss: bool,
 }
@@ -99,10 +105,10 @@ impl Change for Recover {
             (Recovery::Merge { .. }, _) => {
                 "each group that lacks its state has one again; logs and votes stay".to_owned()
             }
-            (Recovery::SetAside { .. }, Some(file)) => {
-                format!("{} is a backup of the files that were set aside", file.display())
+            (Recovery::Export(_), Some(file)) => {
+                format!("{} is a backup of all that can be read", file.display())
             }
-            (Recovery::SetAside { .. }, None) => "nothing changes".to_owned(),
+            (Recovery::Export(_), None) => "nothing changes".to_owned(),
             (Recovery::Groups(_), _) if self.empty => "the groups continue without any data".to_owned(),
             (Recovery::Groups(_) | Recovery::NewCluster(_), _) => format!("only what {source} has is left"),
         };
@@ -113,10 +119,10 @@ impl Change for Recover {
         let out = &context.out;
         match &surveyed.recovery {
             Recovery::Groups(groups) => groups.recover(&context.target()?, out).await?,
-            Recovery::SetAside { file, name, directory } => {
-                set_aside::run((file, name), directory, self.to.as_deref(), out)?;
+            Recovery::Export(files) => export::run(files, self.to.as_deref(), out)?,
+            Recovery::Merge { file, node, directories } => {
+                merge::run(file, node, directories, self.accept_data_loss, out)?
             }
-            Recovery::Merge { file, node, directory, others } => merge::run(file, node, directory, others, out)?,
             Recovery::NewCluster(new) => begin(new, out).await?,
         }
         Ok(Outcome::PRINTED)
@@ -131,8 +137,8 @@ pub struct Surveyed {
 
 enum Recovery {
     Groups(group::Tried),
-    SetAside { file: ClusterFile, name: String, directory: Directory },
-    Merge { file: ClusterFile, node: Box<NodeEntry>, directory: Directory, others: Vec<PathBuf> },
+    Export(Export),
+    Merge { file: ClusterFile, node: Box<NodeEntry>, directories: Vec<Directory> },
     NewCluster(Box<NewCluster>),
 }
 
@@ -156,9 +162,7 @@ impl Recovery {
             Recovery::NewCluster(_) if !args.accept_data_loss => {
                 Some("nothing was changed; to begin the new cluster, add --accept-data-loss")
             }
-            Recovery::SetAside { file, directory, .. } if args.to.is_some() && !set_aside::exists(file, directory)? => {
-                Some("no backup was written")
-            }
+            Recovery::Export(files) if args.to.is_some() && !files.has_files()? => Some("no backup was written"),
             _ => None,
         })
     }
@@ -167,9 +171,9 @@ impl Recovery {
     fn report(&self, out: &Out) -> Result<(), Failure> {
         match self {
             Recovery::Groups(groups) => groups.report(out),
-            Recovery::SetAside { file, name, directory } => set_aside::run((file, name), directory, None, out),
-            Recovery::Merge { others, .. } => {
-                out.note(&format!("the files of {} can be merged", count(others.len() + 1, "node")))
+            Recovery::Export(files) => export::run(files, None, out),
+            Recovery::Merge { directories, .. } => {
+                out.note(&format!("the files of {} can be merged", count(directories.len(), "node")))
             }
             Recovery::NewCluster(new) => report(&new.survivor, &new.file, &new.node, None, out),
         }
@@ -191,7 +195,7 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     // The node may have left the cluster file.
     if let Some(data) = args.data.as_ref().filter(|data| args.set_aside && data.is_dir()) {
         let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
-        return Ok(Recovery::SetAside { file, name: name.clone(), directory: Directory::open(data)? });
+        return Ok(Recovery::Export(Export::of_set_aside(file, name.clone(), Directory::open(data)?)));
     }
     let cluster_dir = match &args.data {
         Some(_) => None,
@@ -203,13 +207,14 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     };
     let data =
         args.data.clone().or(cluster_dir.as_ref().map(|cluster_dir| cluster_dir.home(&node))).unwrap_or_default();
-    let is_directory = if args.set_aside { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
+    let is_directory =
+        if args.set_aside || args.to.is_some() { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
     if !is_directory {
         return Err(format!("{}: expected the data directory of a node", data.display()).into());
     }
     let directory = Directory::open(&data)?;
     if args.set_aside {
-        return Ok(Recovery::SetAside { file, name: node.name, directory });
+        return Ok(Recovery::Export(Export::of_set_aside(file, node.name, directory)));
     }
     if let Some(named) = &args.merge {
         let mut others = named.clone();
@@ -217,8 +222,11 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
             let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
             others.extend(homes.filter(|home| home.is_dir()));
         }
-        merge::check_sources(&others)?;
-        return Ok(Recovery::Merge { file, node: Box::new(node), directory, others });
+        let directories = [vec![directory], merge::open_all(&others)?].concat();
+        if args.to.is_some() {
+            return Ok(Recovery::Export(Export { file, name: node.name, directories, scope: Scope::All }));
+        }
+        return Ok(Recovery::Merge { file, node: Box::new(node), directories });
     }
     if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
         let how = "start the nodes that are left, and name the groups without a quorum with --group";
@@ -288,13 +296,14 @@ fn report(
     new_cluster: Option<&str>,
     out: &Out,
 ) -> Result<(), Failure> {
-    let Survivor { identity, last, last_term, committed, members, damage } = survivor;
+    let Survivor { identity, last, last_term, committed, members, damage, losses } = survivor;
     let name = &node.name;
     let known = if members.is_empty() { file.founders().map(|node| node.id).collect_set() } else { members.clone() };
     let lost: Vec<String> = known.iter().filter(|id| **id != node.id).map(|id| file.name_of(*id)).collect();
     let json = json!({
         "node": name, "cluster": identity.cluster_id, "last": last.0, "term": last_term.0, "committed": committed.0,
         "lost_entries_up_to": damage.map(|damage| damage.until.0), "lost_members": lost, "new_cluster": new_cluster,
+        "corrupt_jobs": losses.job_count(), "corrupt_ids": losses.listed_ids(), "corrupt_tables": losses.tables,
     });
     out.print(&json, || {
         let mut lines = vec![
@@ -303,6 +312,7 @@ fn report(
             format!("lost members: {}; jobs and results that only they have are lost", lost.join(", ")),
         ];
         lines.extend(damage.map(|d| format!("the disk of {name} has lost entries, too: some up to index {}", d.until)));
+        lines.extend(loss_lines(losses, if new_cluster.is_some() { usize::MAX } else { IDS_SHOWN }));
         if let Some(cluster) = new_cluster {
             lines.push(format!(
                 "{name} is now the only member of the new cluster {cluster}; `raftdeck add` adds others"

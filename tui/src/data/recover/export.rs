@@ -1,4 +1,5 @@
 //! `recover NODE --set-aside`: lists the data that a node has given up, and writes it to a backup. The node may run.
+//! `--merge --to` does the same for all files of several nodes.
 
 use std::{io::Write as _, path::Path};
 
@@ -8,9 +9,11 @@ use raftdeck_control::{
     text::{count, now_ms},
 };
 use raftdeck_replica::storage::{
-    Directory, Files as _, backup,
+    Directory, Files,
+    backup::{self, Exported},
+    salvage::Scope,
     sealed::Sealed,
-    set_aside::{self, Exported},
+    set_aside,
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, RetentionScope},
@@ -21,30 +24,50 @@ use serde_json::{Value, json};
 
 use crate::{
     Out,
-    data::backup::{gaps, new_draft},
+    data::{
+        backup::{gaps, new_draft},
+        salvage::{IDS_SHOWN, loss_lines},
+    },
 };
 
 /// The node writes this file beside data that comes from release 0.2.0.
 const PER_GROUP_MARKER: &str = "keep-finished-per-group";
 
-/// Whether the node has set aside the files of any group.
-pub(super) fn exists(file: &ClusterFile, directory: &Directory) -> Result<bool, Failure> {
-    for group in GroupId::all(file.groups.count) {
-        if set_aside::has(directory, group)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+/// The files to read.
+pub(super) struct Export {
+    pub(super) file: ClusterFile,
+    pub(super) name: String,
+    /// That of the node is the first.
+    pub(super) directories: Vec<Directory>,
+    pub(super) scope: Scope,
 }
 
-pub(super) fn run(
-    (file, name): (&ClusterFile, &str),
-    directory: &Directory,
-    to: Option<&Path>,
-    out: &Out,
-) -> Result<(), Failure> {
+impl Export {
+    pub(super) fn of_set_aside(file: ClusterFile, name: String, directory: Directory) -> Export {
+        Export { file, name, directories: vec![directory], scope: Scope::SetAside }
+    }
+
+    /// Whether there are files of any group.
+    pub(super) fn has_files(&self) -> Result<bool, Failure> {
+        for group in GroupId::all(self.file.groups.count) {
+            if self.scope == Scope::All || set_aside::has(&self.directories[0], group)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// What was read of one group, as JSON and as text.
+struct Row {
+    json: Value,
+    text: String,
+}
+
+pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), Failure> {
+    let Export { file, name, directories, .. } = export;
     let mut file = file.clone();
-    if directory.size(PER_GROUP_MARKER)?.is_some() {
+    if directories[0].size(PER_GROUP_MARKER)?.is_some() {
         file.jobs.keep_finished_per.get_or_insert(RetentionScope::Group);
     }
     let mut draft = to.map(|to| new_draft(to).with_context(|| to.display().to_string())).transpose()?;
@@ -52,15 +75,16 @@ pub(super) fn run(
     for group in GroupId::all(file.groups.count) {
         let temp_dir = tempfile::tempdir()?;
         let mut copy = Directory::open(&temp_dir.path().join("copy"))?;
-        let found =
-            if set_aside::has(directory, group)? { describe(directory, group, &copy, &mut file) } else { Ok(None) };
-        let (sealed, header) = match found {
+        let (sealed, header) = match describe(export, group, &copy, &mut file) {
             Ok(Some((row, sealed, header))) => {
                 rows.push(row);
                 (sealed, BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header })
             }
             nothing => {
-                rows.extend(nothing.err().map(|why| json!({ "group": group.0, "error": why.to_string() })));
+                rows.extend(nothing.err().map(|why| Row {
+                    json: json!({ "group": group.0, "error": why.to_string() }),
+                    text: format!("group {}: cannot be read: {why}", group.0),
+                }));
                 copy.clear();
                 copy = Directory::open(&temp_dir.path().join("copy"))?;
                 backup::make_empty(&copy, group, now_ms(), 0)?;
@@ -80,9 +104,9 @@ pub(super) fn run(
         draft.as_file().sync_all()?;
         draft.persist_noclobber(to).with_context(|| to.display().to_string())?;
     }
-    let json = json!({ "node": name, "set_aside": rows, "file": written });
+    let json = json!({ "node": name, "set_aside": Vec::from_iter(rows.iter().map(|row| &row.json)), "file": written });
     out.print(&json, || {
-        let mut text = Vec::from_iter(rows.iter().map(line));
+        let mut text = Vec::from_iter(rows.iter().map(|row| row.text.clone()));
         text.push(match written {
             Some(to) => format!("{}: `raftdeck restore` makes a cluster of it{}", to.display(), left_out(&headers)),
             None if has_data => {
@@ -97,12 +121,13 @@ pub(super) fn run(
 
 /// Also takes the settings of the log into `file`, because a restored cluster follows the file in its backup.
 fn describe(
-    directory: &Directory,
+    export: &Export,
     group: GroupId,
     copy: &Directory,
     file: &mut ClusterFile,
-) -> anyhow::Result<Option<(Value, Sealed, BackupHeader)>> {
-    let Some(Exported { machine, end, corrupt_jobs }) = set_aside::export(directory, group, copy)? else {
+) -> anyhow::Result<Option<(Row, Sealed, BackupHeader)>> {
+    let directories = Vec::from_iter(export.directories.iter().map(|directory| directory as &dyn Files));
+    let Some(Exported { machine, end, losses }) = backup::export(&directories, export.scope, group, copy)? else {
         return Ok(None);
     };
     let (sealed, header) = backup::seal(copy)?;
@@ -119,12 +144,20 @@ fn describe(
             file.jobs.keep_finished_per = Some(RetentionScope::Group);
         }
     }
-    let row = json!({
-        "group": group.0, "last": end.index.0, "term": end.term.0, "generation": state.placement.origin().generation,
-        "jobs": header.jobs, "live_jobs": state.jobs.live_count(),
-        "corrupt_jobs": Vec::from_iter(corrupt_jobs.iter().map(|job| job.0)),
+    let generation = state.placement.origin().generation;
+    let live_jobs = state.jobs.live_count();
+    let json = json!({
+        "group": group.0, "last": end.index.0, "term": end.term.0, "generation": generation,
+        "jobs": header.jobs, "live_jobs": live_jobs,
+        "corrupt_jobs": Vec::from_iter(losses.jobs.iter().map(|job| job.0)),
+        "unnamed_jobs": losses.unnamed_jobs, "corrupt_tables": losses.tables,
     });
-    Ok(Some((row, sealed, backup::lacking(header, &corrupt_jobs))))
+    let mut lines = vec![format!(
+        "group {}: up to index {} of term {}, generation {generation}; {} jobs, {live_jobs} unfinished",
+        group.0, end.index.0, end.term.0, header.jobs
+    )];
+    lines.extend(loss_lines(&losses, IDS_SHOWN));
+    Ok(Some((Row { json, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
 }
 
 fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
@@ -142,20 +175,4 @@ fn left_out(headers: &[BackupHeader]) -> String {
         0 => String::new(),
         empty => format!(", with {}", count(empty, "empty group")),
     }
-}
-
-fn line(row: &Value) -> String {
-    let Value::Null = row["error"] else {
-        return format!("group {}: cannot be read: {}", row["group"], row["error"].as_str().unwrap_or_default());
-    };
-    let [group, last, term, generation, jobs, live] =
-        ["group", "last", "term", "generation", "jobs", "live_jobs"].map(|field| &row[field]);
-    let corrupt = match row["corrupt_jobs"].as_array().map_or(&[][..], Vec::as_slice) {
-        [] => String::new(),
-        [job] => format!("; job {job} is corrupt and left out"),
-        all => format!("; {} more jobs are corrupt and left out: --json lists them", all.len()),
-    };
-    format!(
-        "group {group}: up to index {last} of term {term}, generation {generation}; {jobs} jobs, {live} unfinished{corrupt}"
-    )
 }

@@ -1,0 +1,80 @@
+//! Makes the tables of a state that has lost rows agree with the jobs that are left. No log entry does this.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_types::{JobId, JobState, Name, ordered::Collect as _};
+
+use crate::{
+    index::counts::QueueCounts,
+    job::{Job, options::Condition},
+    persist::Meta,
+    state::{Jobs, withdrawn::FinishedNumbers},
+};
+
+/// The unfinished jobs that are left, counted by queue and by batch.
+#[derive(Clone, Debug, Default)]
+pub struct Census {
+    queues: BTreeMap<Name, QueueCounts>,
+    batches: BTreeMap<Name, u64>,
+}
+
+impl FromIterator<Job> for Census {
+    fn from_iter<I: IntoIterator<Item = Job>>(jobs: I) -> Census {
+        let mut census = Census::default();
+        for job in jobs {
+            *census.queues.entry(job.queue.clone()).or_default().get_mut(job.state) += 1;
+            if let Some(batch) = job.scoped_batch() {
+                *census.batches.entry(batch).or_default() += 1;
+            }
+        }
+        census
+    }
+}
+
+impl Jobs {
+    /// Corrects the tables that are no part of the state hash, before [`Jobs::complete`]. Returns how many unfinished jobs are missing.
+    pub fn count_again(&mut self, meta: &Meta, census: &Census) -> u64 {
+        self.recents.fill_gaps(meta.finish_seq, self.bounds.recent_max);
+        let numbers = self.withdrawals.numbers();
+        let requeued = numbers.requeued.min(meta.finish_seq);
+        if requeued != numbers.requeued {
+            self.withdrawals.set_numbers(FinishedNumbers { requeued, ..numbers });
+        }
+        self.counts.set_finished(meta.finish_seq - requeued);
+        self.counts.set_live(&census.queues)
+    }
+
+    /// Lets all that waits for a lost job see a cancellation, and drops schedules of which a part is lost. After [`Jobs::complete`].
+    pub fn forget_lost(&mut self, census: &Census) {
+        self.batches.set_live(&census.batches);
+        let awaited: BTreeSet<Condition> =
+            self.blocked.waiting.iter().map(|(condition, _)| condition.clone()).collect_set();
+        for condition in awaited {
+            match &condition {
+                _ if self.blocked.is_signalled(&condition) => {}
+                Condition::Finished(parent) if self.is_remote(*parent) || self.is_live(*parent) => {}
+                Condition::Finished(parent) => {
+                    self.blocked.signal(&condition, Some(self.end_of(*parent)), self.next_id)
+                }
+                Condition::Batch(name) => self.signal_batch(name.clone()),
+                Condition::Event(_) => {}
+            }
+        }
+        let watched = self.outbox.watched.iter().map(|(parent, _)| JobId(*parent));
+        for parent in Vec::from_iter(watched.filter(|parent| !self.is_live(*parent))) {
+            self.outbox.finished(parent, self.end_of(parent));
+        }
+        self.watch_parents_again();
+
+        let defined = self.schedules.table.iter().map(|(name, _)| name.clone()).collect_set();
+        let running = self.schedules.states.iter().map(|(name, _)| name.clone()).collect_set();
+        for name in defined.symmetric_difference(&running) {
+            self.schedules.remove(name);
+        }
+    }
+
+    /// The job itself may be intact, and only the signal of its end lost.
+    fn end_of(&self, job: JobId) -> JobState {
+        self.recents.get(job).map_or(JobState::Cancelled, |recent| recent.state)
+    }
+}

@@ -1,0 +1,88 @@
+//! A copy of a state database that no replica uses, and to which log entries are applied.
+
+use std::collections::BTreeMap;
+
+use raftdeck_raft::{Entry, EntryKind, GroupId, Index, LogStart};
+use raftdeck_shared::cluster::JobSettings;
+use tokio_rusqlite::rusqlite::Connection;
+
+use super::{
+    STATE,
+    directory::Files,
+    error::StorageError,
+    opening::new_machine,
+    sqlite::close,
+    state_store::{self, StateStore},
+    tail::Tail,
+};
+use crate::group::{Command, Machine};
+
+/// The settings of the new cluster say which jobs are deleted, once it runs.
+pub(super) const KEEP_ALL: JobSettings = JobSettings {
+    keep_finished: u64::MAX,
+    keep_finished_per: None,
+    keep_finished_days: u32::MAX,
+    keep_finished_mb: Some(u64::MAX),
+    queues: BTreeMap::new(),
+};
+
+pub(super) struct StateCopy {
+    pub(super) conn: Connection,
+    pub(super) machine: Machine,
+    pub(super) end: LogStart,
+}
+
+impl StateCopy {
+    /// Opens a copy, or makes an empty one.
+    pub(super) fn open(files: &dyn Files, group: GroupId, name: &str) -> Result<StateCopy, StorageError> {
+        let mut conn = files.connect(name)?;
+        let read = state_store::read(&mut conn)?;
+        let index = Index(read.machine.applied());
+        let end = read.position.map_or(LogStart { index, ..LogStart::default() }, |position| position.start);
+        let machine = if index == Index(0) { new_machine(group) } else { read.machine };
+        Ok(StateCopy { conn, machine, end })
+    }
+
+    /// Applies the entries of a log that begins at this state.
+    pub(super) fn replay(&mut self, tail: &Tail) -> Result<(), StorageError> {
+        for entry in &tail.entries {
+            apply(&self.conn, &mut self.machine, entry)?;
+        }
+        self.end = tail.position_at(Index(self.machine.applied())).expect("the log begins at the state");
+        Ok(())
+    }
+
+    pub(super) fn write(&mut self, storage_id: &str) -> Result<(), StorageError> {
+        let changes = self.machine.take_changes();
+        StateStore::new(storage_id).with_retention(KEEP_ALL).write(&mut self.conn, &changes, &self.end)?;
+        self.machine.persisted(&changes);
+        Ok(())
+    }
+
+    /// Writes the state to the copy, as the snapshot of a directory. Durable when it returns.
+    pub(super) fn close(mut self, storage_id: &str) -> Result<Machine, StorageError> {
+        self.write(storage_id)?;
+        state_store::adopt(&self.conn, storage_id, &self.end)?;
+        // One file, as every other copy.
+        self.conn.execute_batch("pragma journal_mode = delete").map_err(StorageError::sqlite(STATE))?;
+        close(self.conn).map(|()| self.machine)
+    }
+}
+
+/// Applies an entry, unless the state has it already.
+fn apply(conn: &Connection, machine: &mut Machine, entry: &Entry) -> Result<(), StorageError> {
+    let index = entry.index.0;
+    if index <= machine.applied() {
+        return Ok(());
+    }
+    match &entry.kind {
+        EntryKind::Noop | EntryKind::Membership(_) => machine.apply_nothing(index),
+        EntryKind::Command(bytes) => {
+            let command = Command::decode(bytes);
+            let command = command.map_err(|e| StorageError::Corrupt(format!("entry {index} cannot be read: {e}")))?;
+            state_store::supply(conn, machine, |machine| machine.absent(&command))?;
+            let _ = machine.apply(index, &command); // No client waits for the answers.
+        }
+    }
+    Ok(())
+}

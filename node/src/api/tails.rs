@@ -1,0 +1,65 @@
+//! Brings the log of a replica that has lost its state to the node that salvages their group.
+
+use std::time::Duration;
+
+use raftdeck_raft::{GroupId, Index, LogStart, NodeId, Raft, Term};
+use raftdeck_replica::{
+    codec::message::{entry_from_wire, entry_to_wire},
+    storage::Tail,
+};
+use raftdeck_shared::{
+    client::{Dial, admin},
+    groups::GROUP_HEADER,
+    wire::{ReadTailReply, ReadTailRequest},
+};
+use tokio::time::timeout;
+use tonic::{Code, Request, Status};
+
+use crate::context::NodeContext;
+
+const PAGE_BYTES_MAX: usize = 2 << 20;
+const PAGE_ENTRIES_MAX: usize = 10_000;
+const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn page(raft: &Raft, after: Index) -> ReadTailReply {
+    let log = raft.log();
+    let prev = after.clamp(log.start().index, log.last().0);
+    ReadTailReply {
+        prev_index: prev.0,
+        prev_term: log.term_at(prev).unwrap_or_default().0,
+        entries: log.batch(prev.next(), PAGE_ENTRIES_MAX, PAGE_BYTES_MAX).into_iter().map(entry_to_wire).collect(),
+    }
+}
+
+/// Fetches what a node has beyond the state of this one. `None` if no node is named, or if it runs an older release.
+pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u64>) -> Result<Option<Tail>, Status> {
+    let Some(node) = node.map(NodeId) else { return Ok(None) };
+    let failed = |why: &str| Status::aborted(format!("cannot read the log of {}: {why}", context.book.name_of(node)));
+    let api = context.book.find(node).ok_or_else(|| failed("it is no member"))?.api;
+    let dial = Dial::within(PAGE_TIMEOUT).to(node, context.book.is_remote_allowed());
+    let (channel, _) = context.credentials.connect(&api, dial).await.map_err(|_| failed("no connection"))?;
+    let mut admin = admin(channel);
+
+    let mut after = context.handles[group.position()].replica_state().borrow().persisted;
+    let mut tail = Tail::default();
+    loop {
+        let mut request = Request::new(ReadTailRequest { after });
+        request.metadata_mut().insert(GROUP_HEADER, group.0.into());
+        let page = match timeout(PAGE_TIMEOUT, admin.read_tail(request)).await.map_err(|_| failed("no answer"))? {
+            Ok(page) => page.into_inner(),
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => return Ok(None),
+            Err(status) => return Err(failed(status.message())),
+        };
+        let prev = LogStart { index: Index(page.prev_index), term: Term(page.prev_term), ..LogStart::default() };
+        match tail.entries.last() {
+            None => tail.start = prev,
+            Some(last) if (last.index, last.term) == (prev.index, prev.term) => {}
+            Some(_) => return Err(failed("it has changed meanwhile")),
+        }
+        let Some(last) = page.entries.last() else { return Ok(Some(tail)) };
+        after = last.index;
+        for entry in page.entries {
+            tail.entries.push(entry_from_wire(entry).map_err(failed)?);
+        }
+    }
+}
