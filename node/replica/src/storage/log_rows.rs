@@ -116,10 +116,11 @@ impl Rows {
     }
 
     /// Deletes the oldest dead rows if they take half as much as the logs. With one group, they do not wait.
-    pub(super) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    /// Returns whether the file has shrunk by much.
+    pub(super) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
         let left = match self.live.len() {
             1 => self.dead_bytes.saturating_sub(RETIRED_BYTES_MAX),
-            _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(()),
+            _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(false),
             _ => (self.live_bytes / 8 * 3).max(self.dead_bytes.saturating_sub(SWEPT_BYTES_MAX)),
         };
         let swept_bytes = self.dead_bytes.saturating_sub(left);
@@ -131,17 +132,20 @@ impl Rows {
             keys.push(key);
         }
         delete_rows(tx, "entries", keys)?;
-        if swept_bytes > 0 { self.return_pages(tx, 2 * swept_bytes) } else { Ok(()) }
+        Ok(swept_bytes > 0 && self.return_pages(tx, 2 * swept_bytes)? > FREE_BYTES_KEPT)
     }
 
-    /// Gives the space of an archive back to the file system. A file of release 0.4.0 or earlier cannot do that.
-    fn return_pages(&self, tx: &Transaction<'_>, bytes_max: u64) -> rusqlite::Result<()> {
+    /// Gives the space of an archive back to the file system, and returns its bytes. A file of release 0.4.0 or earlier cannot do that.
+    fn return_pages(&self, tx: &Transaction<'_>, bytes_max: u64) -> rusqlite::Result<u64> {
         let page_bytes = u64::from(tx.value::<u32>("pragma page_size")?);
-        let free_bytes = u64::from(tx.value::<u32>("pragma freelist_count")?) * page_bytes;
+        let free_pages = || tx.value::<u32>("pragma freelist_count").map(u64::from);
+        let free_bytes = free_pages()? * page_bytes;
         let surplus = free_bytes.saturating_sub(self.live_bytes.max(FREE_BYTES_KEPT));
-        match surplus.min(bytes_max) / page_bytes {
-            0 => Ok(()),
-            pages => vacuum(tx, pages.cast_signed()),
+        let pages = surplus.min(bytes_max) / page_bytes;
+        if pages == 0 {
+            return Ok(0);
         }
+        vacuum(tx, pages.cast_signed())?;
+        Ok(free_bytes.saturating_sub(free_pages()? * page_bytes))
     }
 }

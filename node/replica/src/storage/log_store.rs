@@ -163,8 +163,12 @@ impl LogStore {
             writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, now, write))?;
             is_voted |= now.end.hard != before;
         }
-        self.rows.sweep(&tx).map_err(&error)?;
+        let has_shrunk = self.rows.sweep(&tx).map_err(&error)?;
         tx.commit().map_err(&error)?;
+        if has_shrunk {
+            // The pages that were moved have gone through the write-ahead log, which would keep that size.
+            conn.query_row("pragma wal_checkpoint(truncate)", [], |_| Ok(())).map_err(&error)?;
+        }
         self.mark.set(&self.ends())?;
         if is_voted { self.mark.sync() } else { Ok(()) }
     }
