@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    os::unix::fs::{FileExt as _, PermissionsExt as _},
+    os::unix::fs::PermissionsExt as _,
     process::Stdio,
     sync::{
         Arc, Mutex,
@@ -256,6 +256,12 @@ fn corrupt(cluster: &Cluster, node: &str, job: u32) {
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes)) where id = ?", [job]), Ok(1));
 }
 
+/// Compacts the log of a node, from which a salvage would take the payloads of corrupt jobs.
+async fn compact(cluster: &Cluster, node: u64, until: u64) {
+    cluster.run(&format!("snapshot n{node}"));
+    cluster.node_until(node, "a compacted log", |status| status.first > until).await;
+}
+
 #[tokio::test]
 async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     let cluster = Cluster::start(5, "");
@@ -265,6 +271,7 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     payloads.iter().for_each(|payload| drop(cluster.run(&format!("submit echo {payload} --delay 1h"))));
     let last = cluster.node_until(1, "all jobs", |status| status.live_jobs == 3).await.last;
     cluster.node_until(1, "its state database", |status| status.remembered >= last).await;
+    compact(&cluster, 1, last).await;
     cluster.run("down");
     corrupt(&cluster, "n1", 2);
     cluster.run("restart n1");
@@ -301,6 +308,9 @@ async fn equal_replicas() -> (Cluster, String) {
     cluster.run(&format!("submit echo {payload} --delay 1h"));
     let last = cluster.wait_until_equal().await[0].last;
     cluster.all_until("the state databases", |status| status.remembered >= last).await;
+    for node in 1..=3 {
+        compact(&cluster, node, last).await;
+    }
     // Without a quorum, the logs stay as they are.
     kill_9(cluster.all_statuses().await.iter().map(|status| status.pid));
     cluster.run("down");
@@ -321,15 +331,11 @@ async fn a_recovery_takes_the_healthy_one_of_two_equal_replicas() {
 #[tokio::test]
 async fn a_recovery_passes_over_a_replica_that_fails_unless_that_costs_a_job() {
     let (cluster, payload) = equal_replicas().await;
-    let path = cluster.path("n2").join("state.db");
-    let root = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'key_values'";
-    let state = tokio_rusqlite::rusqlite::Connection::open(&path).unwrap();
-    let at: u32 = state.query_row(root, [], |row| row.get(0)).unwrap();
-    drop(state);
-    fs::File::options().write(true).open(&path).unwrap().write_all_at(&[0xff; 8], at.into()).unwrap();
     corrupt(&cluster, "n3", 1);
     cluster.run("restart n2");
     cluster.run("restart n3");
+    // A folder is in the way of the copy of n2.
+    fs::create_dir(cluster.path("n2/installing.db.0")).unwrap();
     let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
     assert!(output.err.contains("n3 has 1 corrupt job, and an equal replica failed: n2: "), "{output:?}");
     cluster.run("kill n3 --hard");
@@ -337,4 +343,28 @@ async fn a_recovery_passes_over_a_replica_that_fails_unless_that_costs_a_job() {
     let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
     assert!(output.out.contains("continues on n1") && output.err.contains("not used: n2: "), "{output:?}");
     assert_eq!(job(&cluster, 1).await.payload, payload);
+}
+
+#[tokio::test]
+async fn a_held_cluster_runs_nothing_until_it_is_released() {
+    let cluster = Cluster::start(1, "");
+    cluster.run("pause default");
+    cluster.run("submit echo waiting");
+    let file = cluster.path("backup").display().to_string();
+    cluster.run(&format!("backup {file}"));
+
+    let mut restored = Cluster::empty();
+    restored.run(&format!("restore {file} --hold"));
+    restored.reload();
+    restored.up();
+    restored.run("resume default");
+    restored.run("down");
+    restored.up();
+    restored.node_until(1, "the hold", |status| status.problems.iter().any(|problem| problem.kind == "held")).await;
+    assert_eq!(restored.call(&["job", "1", "--json"]).json()["state"], "available");
+
+    for is_changed in [true, false] {
+        assert_eq!(restored.call(&["release", "--json"]).json()["changed"], is_changed);
+    }
+    restored.node_until(1, "the end of the job", |status| status.live_jobs == 0).await;
 }

@@ -49,7 +49,7 @@ const NOT_SHOWN: &[&str] = &[
     "purge unfinished",
     "queues queues[].handlers[]",
     "recover corrupt_ids[]",
-    "recover corrupt_jobs",
+    "recover corrupt_tables[]",
     "recover file",
     "recover generation",
     "recover group",
@@ -118,6 +118,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     std::fs::write(path("payload"), b"\xff").unwrap();
     run("submit echo hi --wait");
     run("reload");
+    run("release");
     run("submit fail no --max-attempts 1 --wait");
     run("errors");
     run(&format!("submit echo --file {} --wait", path("payload")));

@@ -202,6 +202,8 @@ mod tests {
 
         let recovery = Recovery { group: cluster.group, node, generation: 1, silent: [].into() };
         let order = Order {
+            has_epochs: true,
+            other_log: None,
             recovery,
             source: Source::Replica,
             unix_ms: 1,

@@ -1,0 +1,185 @@
+//! Damages each page of a state database. A salvage returns every job with a good copy, reports the others, and invents none.
+
+use std::{collections::BTreeMap, fs, os::unix::fs::FileExt as _};
+
+use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
+use raftdeck_keys::{Action, Put};
+use raftdeck_machine::LogFormat;
+use raftdeck_raft::{Entry, EntryKind, GroupId, Index, Term, Write};
+use raftdeck_replica::{
+    group::{self, Command},
+    storage::{
+        BACKUP, Directory, Files, Opened, Record, STATE, backup,
+        repair::read_copy,
+        salvage::{Losses, Scope},
+    },
+};
+use raftdeck_test_support::directory::TestDirectory;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use tokio_rusqlite::rusqlite::Connection;
+
+use super::home::{Home, append, start, write};
+
+const JOBS: u64 = 60;
+
+/// Each job with its payload, encoded.
+type Jobs = BTreeMap<JobId, Vec<u8>>;
+
+/// Applies an entry and compacts the log, so that only the state has it.
+fn apply(node: &mut Opened, op: impl Into<group::Op>) {
+    let index = node.machine.applied() + 1;
+    let command = Command::of(index, op, None);
+    let entry = Entry { index: Index(index), term: Term(3), kind: EntryKind::Command(command.encode()) };
+    append(node, &[write(3, vec![entry], index)]);
+    node.machine.apply(index, &command);
+    let changes = node.machine.take_changes();
+    node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
+    node.machine.persisted(&changes);
+    append(node, &[Write { start: Some(start(index, 3)), ..write(3, vec![], index + 1) }]);
+}
+
+fn random_bytes(rng: &mut StdRng, count: usize) -> Vec<u8> {
+    (0..count).map(|_| rng.random()).collect()
+}
+
+/// A stopped node with waiting jobs, finished jobs and keys, of sizes that need every kind of page.
+fn filled(rng: &mut StdRng) -> Home {
+    let home = Home::in_memory();
+    let mut node = home.open();
+    apply(&mut node, group::Op::Upgrade(LogFormat::NEWEST));
+    for job in 1..=JOBS {
+        let bytes = if job % 20 == 0 { 11_000 } else { rng.random_range(0..700) };
+        let new = NewJob { payload: random_bytes(rng, bytes).into(), ..NewJob::default() };
+        apply(&mut node, Op::Submit(Submit::of(vec![new])));
+        if rng.random() {
+            apply(&mut node, Op::Cancel(Cancel { job: JobId(job) }));
+        }
+    }
+    for (key, bytes) in [("short", 100), ("long", 6_000)] {
+        let put = Put { key: key.into(), value: random_bytes(rng, bytes).into(), ..Put::default() };
+        apply(&mut node, raftdeck_keys::Op::Do(Action::Put(put)));
+    }
+    drop(node);
+    home
+}
+
+/// The jobs that SQLite can read, and that match their checksums.
+fn readable(conn: &Connection) -> Jobs {
+    (1..=JOBS).map(JobId).filter_map(|job| Some((job, read_copy(conn, &Record::Job(job)).ok()??))).collect()
+}
+
+fn state_of(home: &Home) -> Connection {
+    Connection::open(home.data().join(STATE)).unwrap()
+}
+
+#[derive(Debug)]
+struct Page {
+    table: String,
+    offset: u32,
+    bytes: u32,
+}
+
+fn pages_of(home: &Home) -> Vec<Page> {
+    let conn = state_of(home);
+    let mut select = conn.prepare("select name, pgsize, pageno from dbstat").unwrap();
+    let pages = select.query_map([], |row| {
+        let bytes = row.get(1)?;
+        Ok(Page { table: row.get(0)?, offset: (row.get::<_, u32>(2)? - 1) * bytes, bytes })
+    });
+    pages.unwrap().map(Result::unwrap).collect()
+}
+
+/// A copy in which the page is zeroed, is noise, or has one flipped bit.
+fn with_damage(home: &Home, page: &Page, rng: &mut StdRng) -> Home {
+    let copy = home.copy_to(Home::in_memory());
+    let file = fs::File::options().read(true).write(true).open(copy.data().join(STATE)).unwrap();
+    let mut bytes = vec![0; page.bytes as usize];
+    match rng.random_range(0..3) {
+        0 => {}
+        1 => bytes = random_bytes(rng, bytes.len()),
+        _ => {
+            file.read_exact_at(&mut bytes, page.offset.into()).unwrap();
+            let used = Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at] != 0));
+            bytes[used[rng.random_range(0..used.len())]] ^= 1 << rng.random_range(0..8);
+        }
+    }
+    file.write_all_at(&bytes, page.offset.into()).unwrap();
+    copy
+}
+
+fn salvage(homes: &[&Home]) -> Result<(Jobs, Losses), String> {
+    let read_sources = || Vec::from_iter(homes.iter().map(|home| fs::read(home.data().join(STATE)).unwrap()));
+    let sources = read_sources();
+    let directories = Vec::from_iter(homes.iter().map(|home| Directory::open(&home.data()).unwrap()));
+    let directories = Vec::from_iter(directories.iter().map(|directory| directory as &dyn Files));
+    let scratch = TestDirectory::in_memory();
+    let to = Directory::open(&scratch.path().join("result")).unwrap();
+    let exported = backup::export(&directories, Scope::All, GroupId::FIRST, &to).map_err(|error| error.to_string())?;
+    let losses = exported.ok_or("there is no result")?.losses;
+    backup::seal(&to).map_err(|error| format!("the result fails the check of a snapshot: {error}"))?;
+    assert!(read_sources() == sources, "a source has changed");
+    Ok((readable(&to.connect(BACKUP).unwrap()), losses))
+}
+
+/// Returns the number of lost jobs.
+fn check(homes: &[&Home], original: &Jobs) -> Result<usize, String> {
+    let (jobs, losses) = salvage(homes)?;
+    if let Some(job) = jobs.keys().find(|job| jobs[job] != original[job]) {
+        return Err(format!("job {job} is wrong"));
+    }
+    let missing = Vec::from_iter(original.keys().filter(|job| !jobs.contains_key(job)));
+    for copies in homes.iter().map(|home| readable(&state_of(home))) {
+        if let Some(job) = missing.iter().find(|job| copies.get(job) == original.get(job)) {
+            return Err(format!("job {job} has a good copy"));
+        }
+    }
+    if losses.job_count() != missing.len() as u64 || losses.jobs.iter().any(|job| !missing.contains(&job)) {
+        return Err(format!("{missing:?} are missing, but the report is {losses:?}"));
+    }
+    Ok(missing.len())
+}
+
+fn damage_each_page(seed: u64) -> Vec<String> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let intact = filled(&mut rng);
+    let original = readable(&state_of(&intact));
+    assert_eq!(original.len() as u64, JOBS);
+    let pages = pages_of(&intact);
+    let mut failures = Vec::new();
+    let mut lost_jobs = 0;
+    for page in &pages {
+        let place = format!("seed {seed}, {} at {}", page.table, page.offset);
+        let damaged = with_damage(&intact, page, &mut rng);
+        match salvage(&[&damaged, &intact]) {
+            Ok((jobs, losses)) if jobs == original && losses.is_empty() => {}
+            other => failures.push(format!("{place}, on one node: {:?}", other.map(|(_, losses)| losses))),
+        }
+
+        let at_same_page = with_damage(&intact, page, &mut rng);
+        let same_table = Vec::from_iter(pages.iter().filter(|other| other.table == page.table));
+        let in_same_table = with_damage(&intact, same_table[rng.random_range(0..same_table.len())], &mut rng);
+        for (nodes, homes) in [
+            ("the only node", &[&damaged][..]),
+            ("all nodes", &[&damaged, &at_same_page]),
+            ("all nodes, at any page of the table", &[&damaged, &in_same_table]),
+        ] {
+            match check(homes, &original) {
+                Ok(lost) => lost_jobs += lost,
+                Err(failure) => failures.push(format!("{place}, on {nodes}: {failure}")),
+            }
+        }
+    }
+    assert!(lost_jobs > 0, "no damage has hit a job: {failures:#?}");
+    failures
+}
+
+#[test]
+fn a_salvage_returns_every_job_with_a_good_copy() {
+    assert_eq!(damage_each_page(1).join("\n"), "");
+}
+
+#[test]
+#[ignore = "twenty more seeds"]
+fn a_salvage_returns_every_job_with_a_good_copy_with_many_seeds() {
+    assert_eq!(Vec::from_iter((2..=21).flat_map(damage_each_page)).join("\n"), "");
+}
