@@ -299,7 +299,11 @@ async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View,
         }
         has_copy |= is_copied;
     }
-    if has_copy { Ok(view) } else { Err("no node that answers has intact data to copy".into()) }
+    if has_copy {
+        Ok(view)
+    } else {
+        Err("no node that answers has intact data to copy; `raftdeck recover NODE --merge --to FILE` reads corrupt files".into())
+    }
 }
 
 /// A node to copy from, and what to ask it for.

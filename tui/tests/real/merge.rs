@@ -85,3 +85,15 @@ async fn a_state_with_missing_jobs_is_not_installed() {
         assert!(cluster.call(&["recover", "n2", "--merge"]).out.contains("cannot be merged"));
     }
 }
+
+#[tokio::test]
+async fn a_state_that_could_repeat_tokens_is_only_exported() {
+    let cluster = stopped_cluster().await;
+    for node in ["n1", "n2", "n3"] {
+        erase_leaves(&cluster, node, &[("meta", 0)]);
+    }
+    let output = cluster.call(&["recover", "n2", "--merge", "--accept-data-loss"]);
+    assert!(output.code == 1 && output.out.contains("could repeat"), "{output:?}");
+    let exported = cluster.run(&format!("recover n2 --merge --to {}", cluster.path("backup").display()));
+    assert!(exported.contains("100 jobs"), "{exported}");
+}

@@ -30,6 +30,9 @@ pub enum StorageError {
     OtherNode { found: Identity, wanted: Identity },
     #[error("this data directory has {found} groups, expected {wanted}; the number of groups of a cluster is fixed")]
     Groups { found: usize, wanted: usize },
+    /// What is left needs a recovery or a restore, which issue new ids.
+    #[error("{0}; `--merge --to FILE` saves what is left, for a restore")]
+    NeedsNewEpoch(String),
     /// A newer release wrote the file.
     #[error(
         "{file} has format {found}, this program reads formats up to {newest}; a newer release has used it: run that release"
@@ -112,6 +115,7 @@ impl StorageError {
             | StorageError::OtherNode { .. }
             | StorageError::Format { .. }
             | StorageError::Groups { .. }
+            | StorageError::NeedsNewEpoch(_)
             | StorageError::Diverged(_)
             | StorageError::InUse(_) => false,
         }

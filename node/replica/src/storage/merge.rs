@@ -53,6 +53,9 @@ impl Merge<'_> {
         for (group, opened) in GroupId::all(groups).zip(node.groups) {
             if Index(opened.machine.applied()) < opened.found.start.index {
                 outcomes.push(GroupOutcome { group, state: self.install_group(group, opened) });
+            } else if opened.found.hard.damage.is_some() && opened.machine.applied() == 0 {
+                let why = "this node has lost entries of its log, too".to_owned();
+                outcomes.push(GroupOutcome { group, state: Err(StorageError::NeedsNewEpoch(why)) });
             }
         }
         Ok(outcomes)
@@ -69,6 +72,9 @@ impl Merge<'_> {
         let salvaged = salvage.run(Goal::StartOf(&log), self.scratch)?;
         let Salvaged { end, losses } =
             salvaged.ok_or_else(|| StorageError::Corrupt("no directory has a state".into()))?;
+        if let Some(table) = losses.table_of_counters() {
+            return Err(StorageError::NeedsNewEpoch(format!("ids or tokens could repeat without the table {table}")));
+        }
         let machine = StateCopy::open(self.scratch, group, INSTALLING)?.close(&found.storage_id)?;
         let is_installed = losses.is_empty() || self.accepts_losses;
         if is_installed {

@@ -194,6 +194,7 @@ fn says_full(error: &StorageError) -> bool {
         | StorageError::OtherNode { .. }
         | StorageError::Format { .. }
         | StorageError::Groups { .. }
+        | StorageError::NeedsNewEpoch(_)
         | StorageError::Diverged(_)
         | StorageError::InUse(_) => false,
     }

@@ -185,7 +185,8 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
         }
         () if node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
         () => {
-            let how = "start one that has, or begin the group again with --empty";
+            let last_resort = if number == 1 { "restore a backup" } else { "begin the group again with --empty" };
+            let how = format!("start one that has, name a node with --set-aside, or {last_resort}");
             return Err(format!("no node that answers has entries of group {number}: {how}").into());
         }
     };

@@ -7,6 +7,9 @@ use raftdeck_jobs::JobId;
 /// The maximum of ids in the header of a backup, or in a reply.
 const LISTED_IDS_MAX: usize = 1_000;
 
+/// The tables that say, or may say, which ids, tokens and revisions were issued.
+const COUNTERS: [&str; 4] = ["meta", "epoch", "key_numbers", "unknown"];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     pub jobs: BTreeSet<JobId>,
@@ -31,6 +34,11 @@ impl Losses {
     #[must_use]
     pub fn listed_ids(&self) -> Vec<u64> {
         self.jobs.iter().take(LISTED_IDS_MAX).map(|job| job.0).collect()
+    }
+
+    /// With such a loss, the state is safe only in a new epoch.
+    pub(crate) fn table_of_counters(&self) -> Option<&'static str> {
+        COUNTERS.into_iter().find(|table| self.tables.contains(*table))
     }
 
     /// Reads the fields of a header or of a reply.
