@@ -87,11 +87,16 @@ impl ConfigSources {
         }
     }
 
-    /// Takes the size of this node's disk, less what must stay free. Nodes with the same host are taken to share it.
+    /// Takes the size of this node's disk, less what must stay free.
     pub fn set_disk(&mut self, own: &NodeEntry, usable_bytes: u64, log_bytes: u64) {
-        let sharing = self.file.nodes.iter().filter(|node| node.api.host() == own.api.host()).count().max(1) as u64;
-        let for_state = (usable_bytes / sharing).saturating_sub(log_bytes);
-        self.finished_bytes_max = (for_state / FINISHED_JOBS_SHARE).max(MB);
+        self.finished_bytes_max = ConfigSources::finished_bytes_of_disk(&self.file, own, usable_bytes, log_bytes);
+    }
+
+    /// The bound for finished jobs that fits the disk of one node. Nodes with the same host are taken to share it.
+    #[must_use]
+    pub fn finished_bytes_of_disk(file: &ClusterFile, own: &NodeEntry, usable_bytes: u64, log_bytes: u64) -> u64 {
+        let sharing = file.nodes.iter().filter(|node| node.api.host() == own.api.host()).count().max(1) as u64;
+        ((usable_bytes / sharing).saturating_sub(log_bytes) / FINISHED_JOBS_SHARE).max(MB)
     }
 
     /// The bound for finished jobs if no setting names one. It fits the median disk, so one node with a wrong volume deletes nothing.

@@ -175,7 +175,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let scope = retention_scope::of_data(&cluster.jobs, &directory, &opened.groups);
     let mut config = ConfigSources::new(Arc::clone(&cluster), scope);
     if let Some(usable_bytes) = free_space::usable_bytes(&data, &cluster.disk) {
-        config.set_disk(&node, usable_bytes, budget.log_bytes_max() as u64 * budget.replicas);
+        config.set_disk(&node, usable_bytes, budget.all_logs_bytes_max());
     }
     let config = watch::Sender::new(config);
     let me = Me {

@@ -201,9 +201,12 @@ fn a_restore_tells_what_will_run_and_expire_and_a_hold_prevents_it() {
     finish_jobs(&mut old, 3);
     persist(&mut old, 6, 3);
     let (_, file) = backup_of(&home, &old);
-    for (days, deleted_jobs, is_held) in [(6, 0, false), (8, 3, true)] {
+    for (days, finished_bytes_max, deleted_jobs, is_held) in
+        [(6, None, 0, false), (6, Some(1), 3, false), (8, None, 3, true)]
+    {
         let new = Home::new();
-        let start = Start { is_held, now_ms: days * 86_400_000, ..Start::default() };
+        let mut start = Start { is_held, now_ms: days * 86_400_000, finished_bytes_max, ..Start::default() };
+        start.keep.keep_finished_mb = Some(1);
         let directory = Directory::open(&new.data()).unwrap();
         let outlooks =
             restore::restore(&directory, &in_cluster("new", 1), &[Membership::of([NodeId(1)])], &file[..], &start);

@@ -355,7 +355,6 @@ impl Plan {
 
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
     fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, Outlook>, String> {
-        let start = restore::Start { is_held, keep: self.file.jobs.clone(), now_ms: now_ms() };
         let mut outlooks = BTreeMap::new();
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
@@ -363,6 +362,8 @@ impl Plan {
         let directories = self.nodes.iter().map(|(_, data)| open_new(data)).collect::<Result<Vec<_>, _>>()?;
         for (place, (node, data)) in self.nodes.iter().enumerate() {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
+            let finished_bytes_max = settings::finished_bytes_max(&self.file, node, data);
+            let start = restore::Start { is_held, keep: self.file.jobs.clone(), now_ms: now_ms(), finished_bytes_max };
             let restored = File::open(backup)
                 .map_err(Into::into)
                 .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file, &start));

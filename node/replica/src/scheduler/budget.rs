@@ -82,7 +82,7 @@ impl Budget {
     }
 
     /// The replicas with jobs that a node has when they are spread evenly. Of several groups, the first has none.
-    pub(super) fn replicas_with_jobs(&self) -> u64 {
+    pub fn replicas_with_jobs(&self) -> u64 {
         self.replicas.min(self.groups - 1).max(1)
     }
 
@@ -94,6 +94,11 @@ impl Budget {
     /// The size at which the log of one replica is compacted.
     pub fn log_bytes_max(&self) -> usize {
         2 * self.log_bytes()
+    }
+
+    /// The same for all replicas of a node together.
+    pub fn all_logs_bytes_max(&self) -> u64 {
+        2 * self.log_bytes
     }
 
     pub fn uncommitted_bytes(&self) -> usize {

@@ -14,7 +14,7 @@ use tokio_rusqlite::{
 
 use super::{
     expiries::{self, ExpiryCursor},
-    payloads::PIECE_IDS_PER_JOB,
+    payloads::{PIECE_IDS_PER_JOB, PIECES},
     retention::general_queues,
     sqlite::{DatabaseSize, runs},
     transaction::{Database, Transaction},
@@ -93,10 +93,17 @@ fn scan(
         Order::OldestFirst => "asc",
         Order::NewestFirst => "desc",
     };
+    let of_pieces = if db.has_table(PIECES)? {
+        format!(
+            "select ifnull(sum(length(piece.bytes)), 0) from {PIECES} as piece
+             where piece.id >= job * {PIECE_IDS_PER_JOB} and piece.id < (job + 1) * {PIECE_IDS_PER_JOB}"
+        )
+    } else {
+        "0".to_owned()
+    };
     let sql = format!(
         "select seq, queue, state, length(record) + length(queue) + length(handler) + iif(payloads.id is null, 0,
-             length(payloads.bytes) + (select ifnull(sum(length(piece.bytes)), 0) from payload_pieces as piece
-                 where piece.id >= job * {PIECE_IDS_PER_JOB} and piece.id < (job + 1) * {PIECE_IDS_PER_JOB}))
+             length(payloads.bytes) + ({of_pieces}))
          from finish_order cross join finished on finished.id = job left join payloads on payloads.id = job
          where seq between ? and ? order by seq {order}"
     );
@@ -200,6 +207,25 @@ pub(super) fn expired(
         }
     }
     Ok(expired)
+}
+
+/// About how many jobs a bound deletes from a database that has had none.
+pub(super) fn count_beyond(conn: &Connection, bytes_max: u64) -> rusqlite::Result<u64> {
+    if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
+        return Ok(0);
+    }
+    let mut bytes = 0;
+    let mut jobs = 0;
+    for is_completed in [false, true] {
+        scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
+            if job.is_completed == is_completed {
+                bytes += job.bytes;
+                jobs += u64::from(bytes > bytes_max - bytes_max / 100 * HEADROOM_PERCENT);
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(if bytes > bytes_max { jobs } else { 0 })
 }
 
 /// The position from which on the jobs take so many bytes.

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{JobState, Jobs};
+use raftdeck_jobs::JobState;
+use raftdeck_machine::Feature;
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
-use super::{STATE, error::StorageError, job_store, retention::limits, transaction::Database as _};
+use super::{
+    STATE, error::StorageError, finished_bytes, job_store, restore::Start, retention::limits,
+    transaction::Database as _,
+};
+use crate::group::Machine;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outlook {
@@ -16,15 +21,23 @@ pub struct Outlook {
     pub schedules: u64,
     /// Jobs whose time to start has run out.
     pub expired_jobs: u64,
-    /// Finished jobs that are beyond retention by their age or number.
+    /// Finished jobs that are beyond retention by their age, number or size.
     pub deleted_jobs: u64,
 }
 
 impl Outlook {
-    pub(super) fn of(conn: &Connection, jobs: &Jobs, keep: &JobSettings, now_ms: u64) -> Result<Outlook, StorageError> {
+    pub(super) fn of(conn: &Connection, machine: &Machine, start: &Start) -> Result<Outlook, StorageError> {
+        let jobs = &machine.service().jobs;
+        let now_ms = start.now_ms;
+        let error = StorageError::sqlite(STATE);
+        let is_bounded = start.keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
+        let beyond_bound = match start.finished_bytes_max {
+            Some(bytes_max) if is_bounded => finished_bytes::count_beyond(conn, bytes_max).map_err(&error)?,
+            _ => 0,
+        };
         let mut outlook = Outlook {
             schedules: jobs.schedules_after("").filter(|(_, _, state)| state.next_ms.is_some()).count() as u64,
-            deleted_jobs: beyond_retention(conn, keep, now_ms).map_err(StorageError::sqlite(STATE))?,
+            deleted_jobs: beyond_retention(conn, &start.keep, now_ms).map_err(&error)?.max(beyond_bound),
             ..Outlook::default()
         };
         job_store::read_live(conn, |live| {

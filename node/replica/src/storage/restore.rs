@@ -48,6 +48,8 @@ pub struct Start {
     /// The retention and the time by which the [`Outlook`] is made.
     pub keep: JobSettings,
     pub now_ms: u64,
+    /// The bound for the finished jobs of one group: by `keep_finished_mb`, or else by the disk.
+    pub finished_bytes_max: Option<u64>,
 }
 
 /// What the directory of a node has, if that node is the only one left.
@@ -131,7 +133,7 @@ fn restore_groups(
         let Some(members) = members(group) else { continue };
         restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), start.is_held)?;
         let own = &opened.groups[group.position()];
-        outlooks.insert(group, Outlook::of(&own.state, &own.machine.service().jobs, &start.keep, start.now_ms)?);
+        outlooks.insert(group, Outlook::of(&own.state, &own.machine, start)?);
     }
     Ok(outlooks)
 }

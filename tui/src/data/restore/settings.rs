@@ -1,13 +1,15 @@
 //! The settings of the cluster that was backed up: which of them a new cluster takes over, and which it must not lose.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, fmt, path::Path};
 
 use raftdeck_control::launch::ports;
 use raftdeck_control::text::{count, shell_line};
+use raftdeck_host::resources::{free_space, memory};
+use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
-    cluster::{ClusterFile, Handler, JobSettings, RetentionScope, Text, Timing, TlsSettings},
+    cluster::{ClusterFile, Handler, JobSettings, NodeEntry, RetentionScope, Text, Timing, TlsSettings},
     plain::plain,
-    wire::BackupHeader,
+    wire::{BackupHeader, MB},
 };
 use raftdeck_types::ordered::Collect as _;
 
@@ -118,19 +120,35 @@ fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64)
     ]
 }
 
+/// The disk space that the finished jobs of one group get on a node.
+pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Path) -> Option<u64> {
+    let budget = memory::budget(file);
+    let of_node = match file.jobs.keep_finished_mb {
+        Some(mb) => mb.saturating_mul(MB),
+        None => ConfigSources::finished_bytes_of_disk(
+            file,
+            node,
+            free_space::usable_bytes(data, &file.disk)?,
+            budget.all_logs_bytes_max(),
+        ),
+    };
+    Some(of_node / budget.replicas_with_jobs())
+}
+
 /// Lines for the operator. Each handler is shown, because the nodes will run what the backup says.
 pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: bool) -> Vec<String> {
     let JobSettings { keep_finished, keep_finished_days, queues, .. } = &new.jobs;
     let scope = if counts_per_group(new) { " in each group" } else { "" };
     let own =
         if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
+    let size = new.jobs.keep_finished_mb.map(|mb| format!(", in {mb} MB")).unwrap_or_default();
     let tokens = if has_users { "tokens stay valid" } else { "new tokens" };
     let mut lines = vec![
         match new.tls {
             Some(_) => format!("TLS: on; callers need the certificates of the new cluster, and {tokens}"),
             None => "TLS: off".to_owned(),
         },
-        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{own}"),
+        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{size}{own}"),
     ];
     lines.extend(new.handlers.iter().map(|(name, handler)| plain(&format!("handler {name}: {}", action(handler)))));
     let Some(old) = old else {
