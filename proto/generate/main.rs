@@ -31,6 +31,8 @@ const ADDED_CALLS: &[&str] = &[
     "reload",
     "find_keys",
     "process_log",
+    "set_clock",
+    "drop_message",
     "record_certificates",
     "check_user_change",
     "check_member_change",
@@ -110,6 +112,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("MemberAddress.http", "String::is_empty"),
         ("MemberAddress.moved", "std::ops::Not::not"),
         ("RecoverRequest.log_node", "Option::is_none"),
+        ("NodeStatus.clock", "Option::is_none"),
         ("Problem.resource", "String::is_empty"),
         ("ChangeScheduleRequest.run", "std::ops::Not::not"),
         ("OperatorRequest.config_change", "String::is_empty"),
@@ -139,6 +142,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     let job_events = ["JobsChanged", "JobIds", "JobsClaimed", "JobsPurged"];
     let statuses = [
         "NodeStatus",
+        "ClusterClock",
         "PeerStatus",
         "SnapshotProgress",
         "LogCell",

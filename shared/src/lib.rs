@@ -15,6 +15,7 @@ mod causes;
 pub mod certificate;
 pub mod client;
 pub mod cluster;
+mod cluster_clock;
 mod codec;
 #[doc(hidden)]
 pub mod decoding;

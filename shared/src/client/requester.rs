@@ -163,6 +163,11 @@ pub trait AttemptListener: std::fmt::Debug + Send + Sync {
 
     /// The client will try again if it has time left.
     fn failed(&self, address: &str, error: &ClientError);
+
+    /// The least time for which an attempt waits for its reply. A console that stops a cluster's clock needs a long one.
+    fn attempt_timeout_min(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Returns the error of a call on jobs that is not sent again. It is for the command line, and no stable interface.
@@ -181,6 +186,10 @@ impl Requester {
         Requester { routes, on_wait: None, listener: None }
     }
 
+    fn attempt_timeout(&self, usual: Duration) -> Duration {
+        self.listener.as_ref().map_or(usual, |listener| usual.max(listener.attempt_timeout_min()))
+    }
+
     /// Makes attempts until a node decides the request, or the time is up.
     pub(super) async fn attempt<Rep, Fut>(
         &self,
@@ -193,6 +202,7 @@ impl Requester {
         Fut: Future<Output = Result<Rep, Status>>,
     {
         let mut attempts = Attempts::new(self, deadline, repeat);
+        let attempt_max = self.attempt_timeout(attempt_max);
         // This loop is compiled for each kind of request, so all that can be is in the methods of `Attempts`.
         loop {
             let route = if attempts.asks_first() { attempts.answering_node().await? } else { attempts.next_node()? };

@@ -60,7 +60,7 @@ impl Timing {
         limit * ms as u32 / default_ms as u32 + Duration::from_millis(self.message_delay_ms.saturating_mul(4))
     }
 
-    /// Classroom speed: an election takes seconds, so that one can watch it.
+    /// Slow timers with fast messages, for the files of earlier releases. A demonstration uses [`Timing::slow_motion`].
     #[must_use]
     pub fn slow() -> Timing {
         Timing {
@@ -76,6 +76,12 @@ impl Timing {
     #[must_use]
     pub fn slow_motion() -> Timing {
         Timing { heartbeat_ms: 900, message_delay_ms: 400, ..Timing::slow() }
+    }
+
+    /// Whether messages are delayed for a demonstration.
+    #[must_use]
+    pub fn is_slow_motion(&self) -> bool {
+        self.message_delay_ms > 0
     }
 }
 

@@ -4245,6 +4245,9 @@ pub struct Hello {
     /// memory that the sender has for jobs and keys; 0 from releases before 0.3.0
     #[prost(uint64, tag = "12")]
     pub state_bytes_max: u64,
+    /// a node that starts while time stands learns of that from its peers
+    #[prost(message, optional, tag = "13")]
+    pub clock: ::core::option::Option<ClusterClock>,
     /// when it changes, a further hello with only this field follows
     #[prost(message, optional, tag = "100")]
     pub config: ::core::option::Option<NodeConfig>,
@@ -4276,6 +4279,27 @@ pub struct HelloReply {
     pub storage_id: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub boot_id: ::prost::alloc::string::String,
+    /// as in `Hello`
+    #[prost(message, optional, tag = "4")]
+    pub clock: ::core::option::Option<ClusterClock>,
+}
+/// A setting of the clock of a cluster in slow motion. All times are unix milliseconds. The empty setting is the wall clock.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterClock {
+    /// the wall time at which it was made; of two settings, the later one holds
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// the cluster's time at that moment
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    /// 0: time stands; at most 1000
+    #[prost(uint32, tag = "3")]
+    pub speed_percent: u32,
+    /// the wall time from which the clock runs at normal speed, unless the setting is renewed
+    #[prost(uint64, tag = "4")]
+    pub until_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MessageBatch {
@@ -6305,6 +6329,10 @@ pub struct NodeStatus {
     /// the setting `timing.message_delay_ms`
     #[prost(uint64, tag = "39")]
     pub message_delay_ms: u64,
+    /// present if this node accepts `SetClock`
+    #[prost(message, optional, tag = "40")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock: ::core::option::Option<ClusterClock>,
     /// those that are paused and the 200 with most live jobs, by name
     #[prost(message, repeated, tag = "50")]
     pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
@@ -6747,6 +6775,10 @@ pub struct InjectFaultRequest {
     #[prost(string, tag = "3")]
     pub label: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClockReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DropMessageReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealFaultsRequest {
     /// if this and `peers` are empty: all faults
@@ -7343,6 +7375,24 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/HealFaults", request.into_request()).await
         }
+        /// Sets this node's copy of the cluster's clock, unless it has a newer setting. The caller sends the same to every node.
+        /// This call and the next are refused with ABORTED unless the node runs in slow motion, with faults enabled.
+        pub async fn set_clock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterClock>,
+        ) -> std::result::Result<tonic::Response<super::SetClockReply>, tonic::Status> {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/SetClock", request.into_request()).await
+        }
+        /// Drops a message that this node has reported as sent, and reports it again as lost. NOT_FOUND: it is not in flight.
+        pub async fn drop_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SentMessage>,
+        ) -> std::result::Result<
+            tonic::Response<super::DropMessageReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/DropMessage", request.into_request()).await
+        }
         /// The last requests of operators that this node has carried out, also before its last start. Oldest first.
         pub async fn audit(
             &mut self,
@@ -7537,6 +7587,24 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::HealFaultsRequest>,
         ) -> std::result::Result<tonic::Response<super::HealFaultsReply>, tonic::Status>;
+        /// Sets this node's copy of the cluster's clock, unless it has a newer setting. The caller sends the same to every node.
+        /// This call and the next are refused with ABORTED unless the node runs in slow motion, with faults enabled.
+        async fn set_clock(
+            &self,
+            request: tonic::Request<super::ClusterClock>,
+        ) -> std::result::Result<tonic::Response<super::SetClockReply>, tonic::Status> {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
+        /// Drops a message that this node has reported as sent, and reports it again as lost. NOT_FOUND: it is not in flight.
+        async fn drop_message(
+            &self,
+            request: tonic::Request<super::SentMessage>,
+        ) -> std::result::Result<
+            tonic::Response<super::DropMessageReply>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("this server does not have the call"))
+        }
         /// The last requests of operators that this node has carried out, also before its last start. Oldest first.
         async fn audit(
             &self,
@@ -7795,6 +7863,14 @@ pub mod admin_server {
                 }
                 "/raftdeck.v1.Admin/HealFaults" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::heal_faults(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Admin/SetClock" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::set_clock(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Admin/DropMessage" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::drop_message(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/Audit" => {

@@ -1,0 +1,60 @@
+//! The arithmetic of the clock of a cluster in slow motion, which nodes and consoles share.
+
+use crate::wire::ClusterClock;
+
+impl ClusterClock {
+    /// The speed of the wall clock, in percent.
+    pub const NORMAL_SPEED: u32 = 100;
+
+    /// A setting ends after this time unless it is renewed, so that time runs again when its console is gone.
+    const LEASE_MS: u64 = 5_000;
+
+    /// The cluster's time at a wall time.
+    #[must_use]
+    pub fn time_at(&self, wall_ms: u64) -> u64 {
+        let held_ms = wall_ms.min(self.until_ms).saturating_sub(self.since_ms);
+        let scaled_ms = held_ms.saturating_mul(self.speed_percent.into()) / u64::from(Self::NORMAL_SPEED);
+        self.time_ms.saturating_add(scaled_ms).saturating_add(wall_ms.saturating_sub(self.until_ms))
+    }
+
+    /// The speed at a wall time, in percent.
+    #[must_use]
+    pub fn speed_at(&self, wall_ms: u64) -> u32 {
+        if wall_ms < self.until_ms { self.speed_percent } else { Self::NORMAL_SPEED }
+    }
+
+    /// The setting that continues this one at a speed. If the speed stays, that is a renewal.
+    #[must_use]
+    pub fn continued(&self, wall_ms: u64, speed_percent: u32) -> ClusterClock {
+        let until_ms = wall_ms.saturating_add(Self::LEASE_MS);
+        if speed_percent == self.speed_percent && wall_ms < self.until_ms {
+            return ClusterClock { until_ms, ..*self };
+        }
+        let since_ms = wall_ms.max(self.since_ms.saturating_add(1));
+        ClusterClock { since_ms, time_ms: self.time_at(since_ms), speed_percent, until_ms }
+    }
+
+    /// Whether this is a later setting than the other, or a renewal of it.
+    #[must_use]
+    pub fn supersedes(&self, other: &ClusterClock) -> bool {
+        (self.since_ms, self.until_ms) > (other.since_ms, other.until_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_is_continuous_and_runs_again_without_a_renewal() {
+        let slow = ClusterClock::default().continued(1_000, 50);
+        assert_eq!(slow.time_at(3_000), 2_000);
+        let stopped = slow.continued(3_000, 0);
+        assert_eq!([8_000, 9_000].map(|wall_ms| stopped.time_at(wall_ms)), [2_000, 3_000]);
+
+        let renewed = stopped.continued(7_000, 0);
+        assert_eq!(renewed.time_at(9_000), 2_000);
+        assert!(renewed.supersedes(&stopped) && !stopped.supersedes(&renewed));
+        assert_eq!(stopped.continued(9_000, 0).time_at(10_000), 3_000, "a late renewal does not turn time back");
+    }
+}
