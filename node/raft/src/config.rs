@@ -23,6 +23,9 @@ pub struct Config {
     pub election_ticks_max: u32,
     /// Whether this node waits for its election timeout although the leader's process has ended.
     pub always_wait: bool,
+    /// Whether the voters draw their election timeouts from separate parts of the range. It is for slow motion, where a message
+    /// takes so long that most elections would have several candidates.
+    pub spreads_timeouts: bool,
     /// Entries in one append.
     pub batch_entries_max: usize,
     /// Bytes in one append; a single larger entry is sent alone.
@@ -52,6 +55,7 @@ impl Config {
             election_ticks_min: 30,
             election_ticks_max: 60,
             always_wait: false,
+            spreads_timeouts: false,
             batch_entries_max: 1024,
             batch_bytes_max: 1 << 20,
             window_batches_max: 8,

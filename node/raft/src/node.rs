@@ -184,7 +184,13 @@ impl Node {
     }
 
     pub(crate) fn restart_election_timer(&mut self) {
-        let range = (self.config.election_ticks_min, self.config.election_ticks_max);
+        let mut range = (self.config.election_ticks_min, self.config.election_ticks_max);
+        if self.config.spreads_timeouts {
+            let voters = &self.membership().voters;
+            if let Some(position) = voters.iter().position(|voter| *voter == self.id()) {
+                range = crate::timer::own_part(range, position as u64, voters.len() as u64, self.hard.term.0);
+            }
+        }
         self.election_timer.restart(self.now, range);
     }
 

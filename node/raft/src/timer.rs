@@ -51,6 +51,23 @@ impl ElectionTimer {
     }
 }
 
+/// The part of a range of timeouts that belongs to the voter at a position. The order of the voters turns with each term.
+pub(crate) fn own_part((min, max): (u32, u32), position: u64, voters: u64, term: u64) -> (u32, u32) {
+    /// The head start of the first voter, in percent of the range. In slow motion, that is enough for its pre-vote and its request.
+    const HEAD_START: u64 = 47;
+    /// Each part is one percent wide, so the last one begins here.
+    const LAST_PART: u64 = 99;
+
+    // The order begins near the end, so that a first election does not suggest that the lowest id wins.
+    let first = (term % voters + voters.saturating_sub(2)) % voters;
+    let percent = match (position + voters - first) % voters {
+        0 => 0,
+        rank => HEAD_START + (LAST_PART - HEAD_START) * (rank - 1) / (voters - 2).max(1),
+    };
+    let ticks = |percent: u64| u32::try_from(u64::from(min) + u64::from(max - min) * percent / 100).unwrap_or(max);
+    (ticks(percent), ticks(percent + 1))
+}
+
 #[cfg(test)]
 impl ElectionTimer {
     /// For the model: started just now, with the random numbers of a new node.
