@@ -58,6 +58,8 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Admin/AddMember"
         | "/raftdeck.v1.Admin/RemoveMember"
         | "/raftdeck.v1.Admin/CheckMemberChange"
+        | "/raftdeck.v1.Admin/SetClock"
+        | "/raftdeck.v1.Admin/DropMessage"
         | "/raftdeck.v1.Admin/InjectFault" => ADMINS,
 
         "/raftdeck.v1.Groups/AnnounceRecovery" | "/raftdeck.v1.Groups/Recover" => ADMINS,

@@ -21,6 +21,7 @@ use raftdeck_executor::Executor;
 use raftdeck_host::{
     address_book::AddressBook,
     clock::wall_ms,
+    cluster_time,
     faults::Faults,
     resources::{
         free_space::{self, FreeSpace},
@@ -133,6 +134,9 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
             warn!("handler {name}: {url_warning}");
         }
     }
+    if cluster.enable_faults && cluster.timing.is_slow_motion() {
+        cluster_time::allow_control();
+    }
     let cluster = Arc::new(cluster);
     // The ports come first: if one is in use, the disk is not touched.
     let ports = Ports::open(&cluster, &node).await?;
@@ -188,7 +192,6 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         address: book.find(node.id).expect("it is in the cluster file"),
         credentials: credentials.clone(),
         answer_timeout: cluster.timing.stretch(transport::ANSWER_TIMEOUT),
-        message_delay: Duration::from_millis(cluster.timing.message_delay_ms),
     };
     book.heard(node.id, Some(&me.address)).expect("it is in the cluster file");
     let outbox = Outbox::new(me.clone(), Arc::clone(&book), Arc::clone(&links), Arc::clone(&handles));

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::ready, stream::FuturesUnordered};
-use raftdeck_host::{clock::wall_ms, faults::Faults};
+use raftdeck_host::{cluster_time, faults::Faults};
 use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
@@ -96,7 +96,7 @@ impl Driver {
             last_ticket: Ticket::OWN.0,
             log_task: FuturesUnordered::new(),
             other_tasks: FuturesUnordered::new(),
-            started_at: Instant::now(),
+            started_at: cluster_time::now(),
             placed_ms: 0,
         }
     }
@@ -148,7 +148,7 @@ impl Driver {
     }
 
     fn now_ms(&self) -> u64 {
-        millis(self.started_at.elapsed())
+        millis(cluster_time::now() - self.started_at)
     }
 
     /// Waits while a fault pauses the replica. Requests wait too, but the state of the replica can still be read.
@@ -165,15 +165,23 @@ impl Driver {
     }
 
     fn take_ticks(&mut self, ticks: &mut Ticks) {
-        let Some(mut passed) = ticks.take() else { return };
+        let passed = ticks.take();
+        // While time stands no tick passes, and a timer can still be made to expire.
+        if passed.is_none() && !cluster_time::is_controlled() {
+            return;
+        }
+        let mut passed = passed.unwrap_or_default();
         if self.disk.group == GroupId::FIRST {
             if self.faults.expires_election_timeout() {
-                passed.count +=
-                    self.scheduler.replica().raft().election_clock().map_or(0, |(left, _)| left.saturating_sub(1));
+                let left = self.scheduler.replica().raft().election_clock().map_or(0, |(left, _)| left);
+                passed.count = passed.count.max(1) + left.saturating_sub(1);
             }
             self.outbox.close_idle();
         }
-        self.scheduler.tick(passed.count, passed.has_slept, self.faults.clock(wall_ms()), self.disk.free_space.now());
+        if passed.count > 0 {
+            let unix_ms = self.faults.clock(cluster_time::unix_ms());
+            self.scheduler.tick(passed.count, passed.has_slept, unix_ms, self.disk.free_space.now());
+        }
     }
 
     fn take_messages(&mut self) {

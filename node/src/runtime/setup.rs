@@ -43,6 +43,7 @@ impl Setup {
             election_ticks_min: self.ticks(timing.election_min_ms),
             election_ticks_max: self.ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
+            spreads_timeouts: timing.is_slow_motion(),
             witnesses: nodes
                 .iter()
                 .filter(|node| node.joins && group == GroupId::FIRST)
@@ -54,6 +55,8 @@ impl Setup {
         let pacing = Pacing {
             leader_wait_ms: millis(timing.stretch(Duration::from_millis(Pacing::DEFAULT.leader_wait_ms))),
             scrub_bytes_per_s: self.cluster.disk.scrub_bytes_per_s() / budget.replicas,
+            // In slow motion, a job gets its own entry at once, even while time stands.
+            batches: !timing.is_slow_motion(),
             ..Pacing::DEFAULT
         };
         Settings {

@@ -5,6 +5,7 @@
 
 use std::{pin::Pin, time::Duration};
 
+use raftdeck_host::cluster_time;
 use raftdeck_shared::cluster::Timing;
 use raftdeck_types::duration::millis;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -20,7 +21,7 @@ pub(crate) struct Ticks {
     next: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Passed {
     pub(super) count: u64,
     /// The process was stopped, or had no CPU time, for an election timeout.
@@ -29,7 +30,7 @@ pub(super) struct Passed {
 
 impl Ticks {
     pub(crate) fn new(origin: Instant, Timing { tick_ms, election_min_ms, .. }: Timing) -> Ticks {
-        let last = millis(origin.elapsed()) / tick_ms;
+        let last = millis(cluster_time::now() - origin) / tick_ms;
         Ticks { origin, tick_ms, election_ms: election_min_ms, timer: Box::pin(sleep_until(origin)), last, next: 0 }
     }
 
@@ -44,15 +45,21 @@ impl Ticks {
         if std::mem::replace(&mut self.next, next) != next {
             self.timer.as_mut().reset(self.origin + Duration::from_millis(next * self.tick_ms));
         }
-        self.timer.as_mut().await;
+        if cluster_time::is_controlled() {
+            cluster_time::sleep_until(self.timer.deadline()).await;
+        } else {
+            self.timer.as_mut().await;
+        }
     }
 
     /// Returns the ticks that have passed. Those beyond the timer are discarded: a node that was stopped for a while
     /// must hear its peers before it believes that they are silent.
     pub(super) fn take(&mut self) -> Option<Passed> {
-        let now = millis(self.origin.elapsed()) / self.tick_ms;
+        let now = millis(cluster_time::now() - self.origin) / self.tick_ms;
         let last = std::mem::replace(&mut self.last, now);
-        let count = now.min(self.next.max(last + 1)) - last;
+        // In slow motion, a busy machine must not make timers slower than messages, so ticks that are a little late count.
+        let tolerated = if cluster_time::is_controlled() { self.election_ms / 3 / self.tick_ms } else { 0 };
+        let count = now.min(self.next.max(last + 1) + tolerated) - last;
         let discarded_ms = (now - last - count) * self.tick_ms;
         (count > 0).then_some(Passed { count, has_slept: discarded_ms + self.tick_ms >= self.election_ms })
     }

@@ -10,7 +10,7 @@ pub mod problems;
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::try_join_all;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::{clock::wall_ms, cluster_time};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
     group::{MemoryUse, Replica},
@@ -33,7 +33,7 @@ impl NodeContext {
         let query = move |replica: &Replica, remembered| {
             let mut status =
                 replica_status(replica, remembered, tick_ms, &mut busiest.lock().expect("no holder panics"));
-            add_statistics(&mut status.queues, replica, wall_ms());
+            add_statistics(&mut status.queues, replica, cluster_time::unix_ms());
             let MemoryUse { bytes: used_bytes, limit: limit_bytes, .. } = replica.memory_use();
             let memory = Some(wire::Memory { budget_bytes, used_bytes, limit_bytes });
             wire::NodeStatus { observation_seq: *observed.borrow(), memory, ..status }
@@ -55,6 +55,7 @@ impl NodeContext {
         status.fsync_latency = self.latencies.fsync.statistics();
         status.repaired_records = self.handle.replica_state().borrow().health.repaired_records;
         status.message_delay_ms = self.cluster.timing.message_delay_ms;
+        status.clock = cluster_time::setting();
         status.faults_enabled = self.faults.enabled();
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();

@@ -19,7 +19,7 @@ use raftdeck_diagnosis::{
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
     waiting::{Executors, Inspection},
 };
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::{clock::wall_ms, cluster_time};
 use raftdeck_jobs::JobState;
 use raftdeck_raft::{Index, NodeId, RoleKind};
 use raftdeck_replica::{
@@ -34,10 +34,7 @@ use raftdeck_types::{
     duration::millis,
     ordered::{Collect as _, Order as _},
 };
-use tokio::{
-    net::lookup_host,
-    time::{sleep, timeout},
-};
+use tokio::{net::lookup_host, time::timeout};
 
 use super::{
     capacities::{self, DataDirectory},
@@ -114,7 +111,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         queues.order_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
         queues.truncate(LED_QUEUES_MAX);
         *context.led_queues.lock().expect("no holder panics") = queues;
-        sleep(SAMPLE_INTERVAL).await;
+        cluster_time::sleep(SAMPLE_INTERVAL).await;
     }
 }
 
@@ -165,7 +162,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
     let validity = source.tls.as_ref().map(|tls| tls.expires().duration_since(SystemTime::now()).unwrap_or_default());
     Some(NodeSample {
         node: context.node.0,
-        now_ms: wall_ms(),
+        now_ms: cluster_time::unix_ms(),
         crashes: crashes.to_vec(),
         disk_space: context.free_space.now(),
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
@@ -204,21 +201,25 @@ impl GroupWatch {
             let elsewhere = &context.problems.workers_outside(context.group);
             // Under a hold, jobs are meant to wait.
             if !replica.machine().service().placement.is_held() {
-                problems.extend(
-                    self.scan.step(
-                        Inspection { jobs, executors: &executors(context), elsewhere, now_ms: wall_ms() },
-                        &known,
-                    ),
-                );
+                problems.extend(self.scan.step(
+                    Inspection { jobs, executors: &executors(context), elsewhere, now_ms: cluster_time::unix_ms() },
+                    &known,
+                ));
             }
             if has_groups {
                 let mut busiest = context.busiest.lock().expect("no holder panics");
                 queues = named_queues(jobs, busiest.look(jobs).iter().take(LED_QUEUES_MAX));
-                add_statistics(&mut queues, replica, wall_ms());
+                add_statistics(&mut queues, replica, cluster_time::unix_ms());
             }
         } else {
             self.scan = Scan::default();
             copied = of_leader.unwrap_or(known);
+        }
+        if cluster_time::is_controlled() {
+            // These rules count in the cluster's time, and a problem states its beginning by the wall clock.
+            for problem in problems.iter_mut().filter(|problem| problem.since_ms > 0) {
+                problem.since_ms = wall_ms().saturating_sub(cluster_time::unix_ms().saturating_sub(problem.since_ms));
+            }
         }
         if has_groups {
             problems.iter_mut().for_each(|problem| problem.group = context.group.0);
@@ -257,7 +258,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         raft.membership().members().into_iter().filter(|peer| context.links.view(*peer).0 != LinkState::Down);
     let mut sample = ReplicaSample {
         node: context.node.0,
-        now_ms: wall_ms(),
+        now_ms: cluster_time::unix_ms(),
         term: raft.term().0,
         commit: raft.commit().0,
         is_out_of_touch: !raft.in_touch() && raft.membership().contains(context.node),

@@ -30,6 +30,8 @@ const OF_ONE_NODE: &[&str] = &[
     "Admin.LogRange",
     "Admin.InjectFault",
     "Admin.HealFaults",
+    "Admin.SetClock",
+    "Admin.DropMessage",
     "Admin.ProcessLog",
     "Admin.Reload",
     "Admin.Snapshot",

@@ -10,12 +10,10 @@ use raftdeck_shared::{
     faults,
     wire::{FaultEffect, FaultEnd, fault_spec::Fault},
 };
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::{sync::watch, time::Instant};
 
 use super::{Active, Fate, Faults};
+use crate::cluster_time;
 
 /// A failed write ends the process, so it waits until the reply to the injection has had this time to leave.
 const REPLY_TIME: Duration = Duration::from_millis(100);
@@ -46,7 +44,7 @@ impl Faults {
     /// Whether the link to a peer is cut now.
     #[must_use]
     pub fn is_cut(&self, peer: NodeId) -> bool {
-        let now = Instant::now();
+        let now = cluster_time::now();
         let is_down = |active: &Active| faults::peer(&active.fault) == Some(peer.0) && active.is_flapped_down(now);
         let cuts = |active: &Active| cuts(&active.fault, Way::Out, peer) || is_down(active);
         self.enabled && self.state().active.values().any(cuts)
@@ -69,7 +67,7 @@ impl Faults {
             if link.peer != peer.0 {
                 return None;
             }
-            let fates: Vec<Fate> = match active.is_flapped_down(Instant::now()) {
+            let fates: Vec<Fate> = match active.is_flapped_down(cluster_time::now()) {
                 true => vec![Fate::Lost; messages],
                 false => (0..messages).map(|_| active.random.fate(&link)).collect(),
             };
@@ -105,7 +103,7 @@ impl Faults {
 
     /// Whether the replica is frozen. The first call begins the measured stall.
     pub fn holds_replica(&self) -> bool {
-        let now = Instant::now();
+        let now = cluster_time::now();
         let paused = self.with(|_, active| matches!(active.fault, Fault::Pause(_)).then(|| active.begin_stall(now)));
         paused.is_some()
     }
@@ -115,11 +113,11 @@ impl Faults {
     /// # Errors
     /// The write fails as on a broken disk.
     pub async fn before_log_write(&self) -> Result<(), StorageError> {
-        let began = Instant::now();
+        let began = cluster_time::now();
         let mut changed = self.changed();
         while let Some(until) = self.holds_write(began) {
             tokio::select! {
-                () = sleep_until(until) => {}
+                () = cluster_time::sleep_until(until) => {}
                 _ = changed.changed() => {}
             }
         }
@@ -129,13 +127,13 @@ impl Faults {
             _ => None,
         });
         let Some((injected, error)) = refusal else { return Ok(()) };
-        sleep_until(injected + REPLY_TIME).await;
+        cluster_time::sleep_until(injected + REPLY_TIME).await;
         Err(error)
     }
 
     /// The time until which a write has to wait.
     fn holds_write(&self, began: Instant) -> Option<Instant> {
-        let now = Instant::now();
+        let now = cluster_time::now();
         self.with(|_, active| {
             let Fault::DiskStall(stall) = active.fault else { return None };
             let until = began + Duration::from_millis(stall.write_ms.into());

@@ -28,14 +28,11 @@ use raftdeck_shared::{
 };
 use raftdeck_types::duration::millis;
 use thiserror::Error;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::{sync::watch, time::Instant};
 use tracing::warn;
 
 use self::link::Random;
-use crate::{address_book::AddressBook, clock::wall_ms, legacy, telemetry::observer::Observer};
+use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, legacy, telemetry::observer::Observer};
 
 pub use self::{effects::Way, link::Fate};
 
@@ -183,11 +180,11 @@ impl Faults {
             let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
             std::process::abort() // The first process of a container ignores its own SIGKILL.
         }
-        self.add(fault, Instant::now() + ttl, label)
+        self.add(fault, cluster_time::now() + ttl, label)
     }
 
     fn add(self: &Arc<Self>, fault: Fault, until: Instant, label: String) -> Result<wire::Fault, FaultError> {
-        let now = Instant::now();
+        let now = cluster_time::now();
         let mut state = self.state();
         let (same, others): (Vec<u64>, Vec<u64>) = state
             .active
@@ -238,8 +235,8 @@ impl Faults {
             };
             let Some(next) = next else { return };
             tokio::select! {
-                () = sleep_until(next) => {
-                    let now = Instant::now();
+                () = cluster_time::sleep_until(next) => {
+                    let now = cluster_time::now();
                     self.end(FaultEnd::Expired, |_, active| active.until <= now);
                 }
                 _ = changed.changed() => {}
@@ -256,7 +253,7 @@ impl Faults {
     }
 
     fn end(&self, how: FaultEnd, which: impl Fn(u64, &Active) -> bool) -> Vec<wire::Fault> {
-        let ended = self.state().end(how, Instant::now(), which);
+        let ended = self.state().end(how, cluster_time::now(), which);
         if !ended.is_empty() {
             self.observe(&ended);
             self.changed.send_replace(());
@@ -267,7 +264,7 @@ impl Faults {
     /// The active faults.
     #[must_use]
     pub fn active(&self) -> Vec<wire::Fault> {
-        let now = Instant::now();
+        let now = cluster_time::now();
         self.state().active.iter().map(|(id, active)| active.to_wire(*id, now)).collect()
     }
 

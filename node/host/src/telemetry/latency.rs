@@ -9,6 +9,8 @@ use std::{
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 
+use crate::cluster_time;
+
 /// The statistics are those of the current window and of the one before.
 const WINDOW: Duration = Duration::from_secs(5);
 
@@ -141,13 +143,15 @@ impl Commits {
                 latency.record([], None);
             }
         } else if has_grown || is_committed {
-            let now = Instant::now();
+            let now = cluster_time::now().into_std();
             if has_grown && self.waiting.len() < WAITING_MAX {
                 self.waiting.push_back((last, now));
             }
             let count = self.waiting.partition_point(|(index, _)| *index <= commit);
             let ended: Vec<Duration> = self.waiting.drain(..count).map(|(_, at)| now - at).collect();
-            latency.record(ended, self.waiting.front().map(|(_, at)| *at));
+            // A time in flight is measured by the real clock, which would make a standstill look like a slow commit.
+            let oldest = if cluster_time::is_controlled() { None } else { self.waiting.front() };
+            latency.record(ended, oldest.map(|(_, at)| *at));
         }
     }
 }

@@ -11,7 +11,10 @@ mod succession;
 use std::sync::Arc;
 
 use raftdeck_access::audit::Outcome;
-use raftdeck_host::faults::FaultError;
+use raftdeck_host::{
+    cluster_time::{self, ClockError},
+    faults::FaultError,
+};
 use raftdeck_raft::Index;
 use raftdeck_replica::{
     codec::message::entry_to_wire,
@@ -81,7 +84,7 @@ impl Admin for AdminService {
                     Some(only) => named_queues(jobs, only.iter().filter(|name| name.as_str() > after.as_str())),
                     None => page_of_queues(jobs, &after),
                 };
-                add_statistics(&mut queues, replica, raftdeck_host::clock::wall_ms());
+                add_statistics(&mut queues, replica, cluster_time::unix_ms());
                 queues
             });
             status.queues = query.await.map_err(|e| stopping(&e))?;
@@ -161,6 +164,28 @@ impl Admin for AdminService {
         let heal = async { Ok(self.context.faults.heal(request.get_ref())) };
         let healed = self.record(&request, Asked::HealFaults(true), Vec::new()).around(&self.context, heal).await?;
         Ok(Response::new(wire::HealFaultsReply { healed }))
+    }
+
+    /// It has no audit entry, because a console changes the speed at each sentence and renews its setting every second.
+    async fn set_clock(&self, request: Request<wire::ClusterClock>) -> Result<Response<wire::SetClockReply>, Status> {
+        match cluster_time::set(request.into_inner()) {
+            Ok(()) => Ok(Response::new(wire::SetClockReply {})),
+            Err(error @ ClockError::NotAllowed) => Err(Status::aborted(error.to_string())),
+            Err(error) => Err(Status::invalid_argument(error.to_string())),
+        }
+    }
+
+    async fn drop_message(
+        &self,
+        request: Request<wire::SentMessage>,
+    ) -> Result<Response<wire::DropMessageReply>, Status> {
+        if !cluster_time::is_controlled() {
+            return Err(Status::aborted(ClockError::NotAllowed.to_string()));
+        }
+        if !self.context.links.drop_message(request.get_ref()) {
+            return Err(Status::not_found("the message has arrived, or a fault of its link holds it"));
+        }
+        Ok(Response::new(wire::DropMessageReply {}))
     }
 
     async fn audit(&self, request: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {

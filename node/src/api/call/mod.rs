@@ -14,14 +14,14 @@ pub(super) mod audit;
 pub(super) mod refusal;
 pub(super) mod scope;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use futures_util::future::BoxFuture;
 use raftdeck_access::audit::Outcome;
+use raftdeck_host::cluster_time::timeout;
 use raftdeck_machine::Operation as _;
 use raftdeck_replica::group::{Applied, Op, Reply, audited};
 use raftdeck_shared::wire::operator_request::Request as Audit;
-use tokio::time::timeout;
 use tonic::Status;
 
 use self::refusal::{refused, stopping, unconfirmed};
@@ -83,7 +83,7 @@ impl Call {
         if let Some(record) = &self.audit {
             Box::pin(record.begin(context)).await;
         }
-        let applied = timeout(self.timeout, applied).await.unwrap_or_else(|_| Err(unconfirmed(self.timeout)));
+        let applied = timeout(self.timeout, pin!(applied)).await.unwrap_or_else(|| Err(unconfirmed(self.timeout)));
         self.end(context, applied, outcome)
     }
 
@@ -132,7 +132,7 @@ pub(super) async fn with_timeout<T>(
     answer: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, Status> {
     let limit = context.limit(limit);
-    timeout(limit, answer).await.map_err(|_| unconfirmed(limit))?.map_err(|error| refused(context, &error))
+    timeout(limit, pin!(answer)).await.ok_or_else(|| unconfirmed(limit))?.map_err(|error| refused(context, &error))
 }
 
 /// Waits until a majority has confirmed this leader after the call, and both what was committed then and `min_index` are
@@ -144,11 +144,11 @@ pub(super) fn until_readable(context: &NodeContext, min_index: u64) -> BoxFuture
             context.handle.control(Control::Read).await?;
             state.wait_for(|state| state.applied >= min_index).await.map(drop).map_err(|_| RequestError::Stopping)
         };
-        match timeout(limit, confirmed).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(RequestError::Stopping)) => Err(stopping()),
-            Ok(Err(error)) => Err(refused(context, &error)),
-            Err(_) => Err(Status::unavailable(format!(
+        match timeout(limit, pin!(confirmed)).await {
+            Some(Ok(())) => Ok(()),
+            Some(Err(RequestError::Stopping)) => Err(stopping()),
+            Some(Err(error)) => Err(refused(context, &error)),
+            None => Err(Status::unavailable(format!(
                 "no majority confirmed {} as leader within {} ms, or it has not applied index {min_index}",
                 context.book.name_of(context.node),
                 limit.as_millis()

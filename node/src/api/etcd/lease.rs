@@ -4,7 +4,7 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::cluster_time;
 use raftdeck_keys::{LeaseId, Op, Outcome, Reply};
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -112,7 +112,9 @@ impl Lease for Store {
             Some(lease) => pb::LeaseTimeToLiveResponse {
                 header,
                 id,
-                ttl: i64::try_from(lease.ends_ms.saturating_sub(wall_ms()) / 1000).unwrap_or(i64::MAX).min(lease.ttl_s),
+                ttl: i64::try_from(lease.ends_ms.saturating_sub(cluster_time::unix_ms()) / 1000)
+                    .unwrap_or(i64::MAX)
+                    .min(lease.ttl_s),
                 granted_ttl: lease.ttl_s,
                 keys: lease.keys,
             },

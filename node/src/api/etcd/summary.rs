@@ -1,7 +1,7 @@
 //! Serves the summary of the keys to the console.
 
 use bytes::Bytes;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::cluster_time;
 use raftdeck_keys::Keys;
 use raftdeck_replica::key_summary::{LOOKED_AT_MAX, absent_values, find_keys, summarize_keys};
 use raftdeck_shared::wire::{FindKeysRequest, KeysSummary};
@@ -27,14 +27,16 @@ impl Store {
             return Err(Status::invalid_argument(why));
         }
         let from = Some(request.from.clone()).filter(|_| !request.without_keys);
-        self.with_values(from, move |keys| find_keys(keys, &request, wall_ms())).await
+        self.with_values(from, move |keys| find_keys(keys, &request, cluster_time::unix_ms())).await
     }
 
     /// While authentication is enabled, only root gets rows. Other callers get the counts.
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
         let store = self.enter(request).await?;
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
-        let mut all = self.with_values(None, move |keys| summarize_keys(keys, &watched, watchers, wall_ms())).await?;
+        let mut all = self
+            .with_values(None, move |keys| summarize_keys(keys, &watched, watchers, cluster_time::unix_ms()))
+            .await?;
         if store.check(|rights| rights.check_root()).is_err() {
             all.keep_only_counts();
         }

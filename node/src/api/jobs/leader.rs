@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use raftdeck_diagnosis::waiting::Inspection;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::cluster_time;
 use raftdeck_jobs::{JobId, Op, Reply};
 use raftdeck_protocol::{LocalGroup as _, lookups::readings_for, unexpected};
 use raftdeck_replica::group::{Applied, Prediction, audited::outcome_of_jobs};
@@ -49,7 +49,7 @@ impl Leader {
         {
             submit.read = Some(Box::pin(readings_for(&self.forwarder, &self.group, submit)).await?);
         }
-        self.group.query(|replica| replica.predict(proposal.into_call(), wall_ms())).await
+        self.group.query(|replica| replica.predict(proposal.into_call(), cluster_time::unix_ms())).await
     }
 
     /// Executes an operation that has passed its checks.
@@ -144,7 +144,7 @@ impl Leader {
                         jobs: &state.jobs,
                         executors: &executors,
                         elsewhere: &elsewhere,
-                        now_ms: wall_ms(),
+                        now_ms: cluster_time::unix_ms(),
                     }
                     .wait_reason(&job)?;
                     Some(if state.placement.is_held() { raftdeck_diagnosis::replica::HELD.to_owned() } else { reason })

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::cluster_time;
 use raftdeck_jobs::{
     Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
@@ -71,7 +71,8 @@ pub(super) struct Details {
 
 impl Details {
     fn of_submit(jobs: &[wire::NewJob]) -> Details {
-        let is_never_due = |job: &wire::NewJob| job.expires_ms.is_some() && job.expires_before_due(wall_ms());
+        let is_never_due =
+            |job: &wire::NewJob| job.expires_ms.is_some() && job.expires_before_due(cluster_time::unix_ms());
         Details {
             never_due: (0..jobs.len()).filter(|place| is_never_due(&jobs[*place])).collect(),
             ..Details::default()

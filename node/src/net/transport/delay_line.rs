@@ -6,9 +6,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use raftdeck_host::faults::Fate;
+use raftdeck_host::{cluster_time::sleep_until, faults::Fate};
 use raftdeck_types::ordered::Collect as _;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 /// Most messages in the queue.
 const MESSAGES_MAX: usize = 4096;

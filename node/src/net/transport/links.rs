@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_host::{
     address_book::AddressBook,
     clock::wall_ms,
+    cluster_time,
     faults::{Fate, Faults},
     resources::free_space::FreeSpace,
     telemetry::{
@@ -29,9 +30,14 @@ use raftdeck_shared::{
     },
 };
 use raftdeck_types::{duration::millis, round_trip::too_far_ms};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{round_trip::RoundTripTimer, tap::Tap};
+use super::{
+    cable::{Cable, Cables},
+    round_trip::RoundTripTimer,
+    tap::Tap,
+};
 
 /// A peer that is unreachable for so long does not just restart.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
@@ -61,6 +67,7 @@ pub struct Links {
     pub(super) observer: Arc<Observer>,
     pub(super) free_space: Arc<FreeSpace>,
     pub(crate) tap: Tap,
+    cables: Cables,
     timing: Timing,
     started: Instant,
     links: Mutex<BTreeMap<NodeId, Link>>,
@@ -75,8 +82,9 @@ impl Links {
             observer,
             free_space,
             tap: Tap::new(),
+            cables: Cables::default(),
             timing,
-            started: Instant::now(),
+            started: cluster_time::now(),
             links: Mutex::default(),
         }
     }
@@ -92,7 +100,7 @@ impl Links {
             (false, true) => LinkState::Up,
             (false, false) => LinkState::Down,
         };
-        (state, last_contact_at.map(|at| at.elapsed()))
+        (state, last_contact_at.map(|at| cluster_time::now() - at))
     }
 
     /// How long a peer took to answer heartbeats.
@@ -126,6 +134,20 @@ impl Links {
         }));
     }
 
+    /// Returns the cable for a new stream, in slow motion.
+    pub(super) fn open_cable(&self) -> Option<Arc<Cable>> {
+        self.timing.is_slow_motion().then(|| self.cables.open(Duration::from_millis(self.timing.message_delay_ms)))
+    }
+
+    /// Drops a message in flight, and tells observers. Returns false if there is no such message.
+    pub(crate) fn drop_message(&self, sent: &SentMessage) -> bool {
+        let is_dropped = self.cables.remove(sent);
+        if is_dropped {
+            self.tap.report(std::iter::once(SentMessage { lost: true, ..*sent }));
+        }
+        is_dropped
+    }
+
     /// Adds the timestamps that measure the round trip.
     pub(super) fn stamp(&self, peer: NodeId, messages: &mut [RaftMessage]) {
         let mut links = self.links.lock().expect("no holder panics");
@@ -139,7 +161,7 @@ impl Links {
     pub(super) fn record_contact(&self, peer: NodeId, messages: &[RaftMessage]) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
-        link.last_contact_at = Some(Instant::now());
+        link.last_contact_at = Some(cluster_time::now());
         let now_us = self.now_us();
         for body in messages.iter().filter_map(|message| message.body.as_ref()) {
             if let Some(round_trip) = link.timer.read(body, now_us) {
@@ -149,7 +171,7 @@ impl Links {
     }
 
     fn now_us(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
+        u64::try_from((cluster_time::now() - self.started).as_micros()).unwrap_or(u64::MAX)
     }
 
     /// Why a peer stays unreachable, or that it is too far.

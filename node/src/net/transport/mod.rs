@@ -7,6 +7,7 @@
 //! Chunks of snapshots use a connection of their own: a heartbeat behind a megabyte would be late, and its follower would
 //! start an election.
 
+mod cable;
 mod delay_line;
 mod links;
 mod peer_queues;
@@ -53,6 +54,4 @@ pub struct Me {
     pub credentials: Credentials,
     /// Time for a peer to answer in each step of a connection.
     pub answer_timeout: Duration,
-    /// Each frame of messages is held back for so long: the setting `timing.message_delay_ms`.
-    pub message_delay: Duration,
 }

@@ -6,14 +6,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::{Arc, Mutex, MutexGuard},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use raftdeck_host::address_book::AddressBook;
+use raftdeck_host::{address_book::AddressBook, cluster_time};
 use raftdeck_raft::{Body, Envelope, GroupId, Membership, NodeId};
 use raftdeck_replica::codec::message::encode;
 use raftdeck_shared::{task, wire};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
 use super::{Me, links::Links, sender};
 use crate::handle::Handle;
@@ -81,14 +81,14 @@ impl Outbox {
     /// Closes unused streams to nodes that are not members.
     pub fn close_idle(&self) {
         let Streams { peers, members, .. } = &mut *self.lock();
-        peers.retain(|node, lanes| members.contains(node) || lanes.used_at.elapsed() < IDLE_MAX);
+        peers.retain(|node, lanes| members.contains(node) || cluster_time::now() - lanes.used_at < IDLE_MAX);
     }
 
     /// Queues messages for sending. Never waits: messages for a full queue are dropped.
     pub fn send(&self, group: GroupId, messages: Vec<Envelope>) {
         for message in messages {
             if let Some(lanes) = self.lock().lanes(message.to) {
-                lanes.used_at = Instant::now();
+                lanes.used_at = cluster_time::now();
                 let may_be_large = matches!(message.body, Body::SnapshotChunk(_) | Body::Repair(_));
                 let queue = if may_be_large { &lanes.chunks } else { &lanes.messages };
                 // A full queue means that the peer does not read; to Raft the message is lost.
@@ -113,7 +113,7 @@ impl Streams {
                 task::spawn(sender::run(me.clone(), peer(), Arc::clone(links), Arc::clone(handles), waiting));
                 let (chunks, waiting) = mpsc::channel(CHUNKS_MAX);
                 task::spawn(sender::run_chunks(me.clone(), peer(), Arc::clone(links), waiting));
-                Some(place.insert(Lanes { used_at: Instant::now(), messages, chunks }))
+                Some(place.insert(Lanes { used_at: cluster_time::now(), messages, chunks }))
             }
         }
     }

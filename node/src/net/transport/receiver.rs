@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
-use raftdeck_host::{address_book::AddressBook, faults::Way, telemetry::observer::Moment};
+use raftdeck_host::{address_book::AddressBook, cluster_time, faults::Way, telemetry::observer::Moment};
 use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_replica::codec::{membership, message::decode};
 use raftdeck_shared::{
@@ -115,6 +115,7 @@ impl Peer for Receiver {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
         };
         let from = self.check(&hello, &caller)?;
+        cluster_time::follow_peer(hello.clock);
         let config = self.me.config.clone();
         config.send_modify(|config| config.heard(from, hello.config.clone()));
         for handle in &*self.handles {
@@ -125,6 +126,7 @@ impl Peer for Receiver {
             node: self.me.node.0,
             storage_id: self.me.storage_id.clone(),
             boot_id: self.boot_id.clone(),
+            clock: cluster_time::setting(),
         };
         // The answer stream lives as long as the reader: its end tells the peer that this node is gone.
         let (alive, gone) = tokio::sync::mpsc::channel(1);

@@ -1,14 +1,14 @@
 //! Keeps a stream open to one peer and sends its queued messages.
 //!
 //! Link faults take effect here: a cut drops a whole frame, the others delay, drop or duplicate single messages before
-//! they get into a frame ([`DelayLine`]). Slow motion is no fault: it delays every frame afterwards, as a long cable would.
+//! they get into a frame ([`DelayLine`]). Slow motion is no fault: it delays every frame afterwards, as a long `cable` would.
 
 use std::{iter::repeat, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use raftdeck_host::{
     address_book::AddressBook,
-    clock::wall_ms,
+    cluster_time,
     faults::{Fate, Way},
 };
 use raftdeck_machine::LogFormat;
@@ -16,14 +16,12 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
     client::{Credentials, Dial, NotConnected},
-    task,
     wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
 };
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::debug;
 
@@ -42,9 +40,6 @@ const FRAME_FULL_BYTES: usize = 2 << 20;
 
 /// Most frames that wait for the connection. Few, because they can no longer be dropped.
 const FRAMES_WAITING_MAX: usize = 4;
-
-/// Most frames that travel in slow motion. Further messages wait, and share a frame.
-const FRAMES_DELAYED_MAX: usize = 256;
 
 type Messages = mpsc::Receiver<wire::RaftMessage>;
 
@@ -173,10 +168,10 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
         to: peer.0,
         storage_id: me.storage_id.clone(),
         protocol: PROTOCOL,
+        clock: cluster_time::setting(),
         sender: Some(me.address.clone()),
     };
     frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
-    let frames = if me.message_delay.is_zero() { frames } else { delayed(frames, me.message_delay) };
     let outgoing = stream::unfold(Outgoing { queue, config, reported }, Outgoing::next_frame).fuse();
     let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
     let opening = async {
@@ -188,6 +183,7 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
     match opened.map_err(|status| NotConnected::of_first_call(&status, has_tls))? {
         // A busy thread makes each measurement longer, never shorter.
         (Some(reply), answers) if reply.node == peer.0 => {
+            cluster_time::follow_peer(reply.clock);
             Ok((frames, answers, round_trip.min(Some(started.elapsed()))))
         }
         (Some(reply), _) => {
@@ -195,21 +191,6 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
         }
         (None, _) => Err(NotConnected::new(ProblemCause::Unspecified, "the peer closed the stream at once")),
     }
-}
-
-/// Returns a queue whose frames reach `frames` after a delay, in order.
-fn delayed(frames: mpsc::Sender<wire::PeerFrame>, delay: Duration) -> mpsc::Sender<wire::PeerFrame> {
-    let (entrance, entered) = mpsc::channel(FRAMES_WAITING_MAX);
-    let travel = move |frame| sleep(delay).map(|()| frame);
-    task::spawn(async move {
-        let mut arrivals = ReceiverStream::new(entered).map(travel).buffered(FRAMES_DELAYED_MAX);
-        while let Some(frame) = arrivals.next().await {
-            if frames.send(frame).await.is_err() {
-                return;
-            }
-        }
-    });
-    entrance
 }
 
 /// Sends messages until the link breaks, and returns the error; empty if this node has closed it.
@@ -224,29 +205,39 @@ async fn send_until_broken(
     let faults = &links.faults;
     let mut changed = faults.changed();
     let mut line = DelayLine::new();
+    let cable = links.open_cable();
+    // Returns the messages to send now. A cut drops those of a cable both when they leave and when they arrive.
+    let depart = |messages: Vec<wire::RaftMessage>| {
+        let Some(cable) = &cable else { return messages };
+        if !messages.is_empty() && !faults.stops(Way::Out, peer, messages.len()) {
+            cable.push(messages);
+        }
+        Vec::new()
+    };
     let why = loop {
         let messages = tokio::select! {
             first = next(&mut first, waiting) => match first {
                 Some(first) => {
                     let mut messages = batch(first, waiting);
                     links.stamp(peer, &mut messages);
-                    apply_link_fault(peer, links, messages, &mut line)
+                    depart(apply_link_fault(peer, links, messages, &mut line))
                 }
                 None => break String::new(),
             },
             () = line.due() => {
-                let due = line.take_due(Instant::now(), FRAME_MESSAGES_MAX, FRAME_FULL_BYTES);
+                let due = line.take_due(cluster_time::now(), FRAME_MESSAGES_MAX, FRAME_FULL_BYTES);
                 for (fault, delay) in due.delays {
                     faults.count(fault, |done| {
                         done.delayed += 1;
                         done.delayed_us += u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
                     });
                 }
-                due.messages
+                depart(due.messages)
             }
+            Some(arrived) = async { cable.as_ref()?.arrival().await } => arrived,
             _ = changed.changed() => {
                 if !faults.has_link_fault(peer) {
-                    line.open(Instant::now());
+                    line.open(cluster_time::now());
                 }
                 continue;
             }
@@ -279,7 +270,7 @@ fn apply_link_fault(
     messages: Vec<wire::RaftMessage>,
     line: &mut DelayLine<wire::RaftMessage>,
 ) -> Vec<wire::RaftMessage> {
-    let now = Instant::now();
+    let now = cluster_time::now();
     let (fault, fates) = match links.faults.fates(peer, messages.len()) {
         Some(fates) => fates,
         None if line.is_empty() => {
@@ -312,7 +303,7 @@ async fn send(
         return Ok(());
     }
     let now = links.observer.now();
-    let clock_ms = links.faults.clock(wall_ms());
+    let clock_ms = links.faults.clock(cluster_time::unix_ms());
     let low_disk = links.free_space.low();
     let batch = wire::MessageBatch { messages, at_ms: now.at_ms, logical: now.logical, clock_ms, low_disk };
     frames.send(frame(Frame::Batch(batch))).await.map_err(|_| "the stream ended".into())

@@ -14,7 +14,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use raftdeck_diagnosis::capacity::Capacity;
-use raftdeck_host::{clock::wall_ms, telemetry::latency::Histogram};
+use raftdeck_host::{cluster_time, telemetry::latency::Histogram};
 use raftdeck_jobs::{JobState, Name};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
@@ -62,7 +62,7 @@ impl Led {
         let queues: Vec<Name> = status.queues.iter().map(|queue| queue.name.as_str().into()).collect();
         let query = move |jobs: &raftdeck_jobs::Jobs| {
             let statistics = queues.iter().flat_map(|queue| {
-                let statistics = jobs.statistics(queue, wall_ms(), HANDLERS_MAX).into_iter();
+                let statistics = jobs.statistics(queue, cluster_time::unix_ms(), HANDLERS_MAX).into_iter();
                 statistics.map(|statistics| (queue.clone(), statistics.handler, statistics.ever))
             });
             statistics.collect()

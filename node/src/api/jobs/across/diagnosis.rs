@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::cluster_time;
 use raftdeck_machine::LogFormat;
 use raftdeck_protocol::{Kind, LocalGroup as _, is_not_done};
 use raftdeck_shared::wire::{Problem, forward_request::Method};
@@ -43,7 +43,7 @@ pub(super) async fn answer(group: &Group, request: Request) -> Result<Reply, Sta
     let problems = group.context.problems.tracker().of_group(group.id().0).iter().map(Problem::encode_to_vec).collect();
     let mut workers = BusyWorkers::new();
     if request.wants_workers {
-        workers = group.read_jobs(|jobs, _| busy_workers(jobs, wall_ms())).await?;
+        workers = group.read_jobs(|jobs, _| busy_workers(jobs, cluster_time::unix_ms())).await?;
     }
     Ok(Reply { problems, workers })
 }

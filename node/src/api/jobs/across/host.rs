@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use raftdeck_access::audit::Outcome;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::cluster_time;
 use raftdeck_jobs::{JobId, Name};
 use raftdeck_machine::LogFormat;
 use raftdeck_protocol::{Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
@@ -58,7 +58,7 @@ impl Host for Forwarder {
     }
 
     fn unix_ms(&self) -> u64 {
-        wall_ms()
+        cluster_time::unix_ms()
     }
 
     fn limit(&self, default: Duration) -> Duration {

@@ -4,7 +4,7 @@ use std::{ops::ControlFlow, time::Instant};
 
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use raftdeck_host::{clock::wall_ms, legacy};
+use raftdeck_host::{cluster_time, legacy};
 use raftdeck_jobs::{Job, JobId};
 use raftdeck_protocol::{
     AsOf, LocalGroup as _,
@@ -58,7 +58,8 @@ pub(crate) fn list<'a>(
             }
             (id, _) => JobId(id),
         };
-        let search = Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(wall_ms) };
+        let search =
+            Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(cluster_time::unix_ms) };
         let mut reply = if request.summary {
             count(&search, before, as_of).await?
         } else {

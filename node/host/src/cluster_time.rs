@@ -1,0 +1,221 @@
+//! The cluster's time: that of Raft's timers, messages in flight, leases, faults, and the time limits of requests.
+//!
+//! It is the real time, unless the node runs in slow motion with faults enabled. Then a console may stop it or change its speed.
+//! Connections, observers and credentials always keep the real time. Like the wall clock, it belongs to the process.
+//!
+//! Invariants:
+//! - without [`allow_control`], each function costs one atomic load more than its counterpart in real time;
+//! - [`now`] never jumps. A setting changes only its speed, and only until the end of its lease;
+//! - [`unix_ms`] follows from the setting alone, so nodes do not drift apart however often time is stopped.
+
+use std::{sync::OnceLock, time::Duration};
+
+use raftdeck_shared::wire::ClusterClock;
+use thiserror::Error;
+use tokio::{
+    sync::watch,
+    time::{self, Instant},
+};
+
+use crate::clock::wall_ms;
+
+const SPEED_PERCENT_MAX: u32 = 1000;
+
+/// The lease of a setting ends at most so far from now. This also limits how wrong the clock of a console can be.
+const LEASE_MS_MAX: u64 = 15_000;
+
+static CONTROLLED: OnceLock<Controlled> = OnceLock::new();
+
+/// Why a setting was refused.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ClockError {
+    #[error("this node needs slow motion and enabled faults for that (raftdeck up --slow --enable-faults)")]
+    NotAllowed,
+    #[error("the speed is {0} %, the limit is {SPEED_PERCENT_MAX}")]
+    TooFast(u32),
+    #[error("expected a setting that ends within {LEASE_MS_MAX} ms of now; compare the clocks of both machines")]
+    OutOfRange,
+}
+
+/// Lets consoles set the clock. Call it before anything waits.
+pub fn allow_control() {
+    CONTROLLED.get_or_init(Controlled::new);
+}
+
+#[must_use]
+pub fn is_controlled() -> bool {
+    CONTROLLED.get().is_some()
+}
+
+/// The newest setting, if consoles may set the clock.
+#[must_use]
+pub fn setting() -> Option<ClusterClock> {
+    Some(CONTROLLED.get()?.0.borrow().setting)
+}
+
+/// Takes the setting of a console, unless there is a newer one.
+///
+/// # Errors
+/// See [`ClockError`].
+pub fn set(setting: ClusterClock) -> Result<(), ClockError> {
+    let controlled = CONTROLLED.get().ok_or(ClockError::NotAllowed)?;
+    if setting.until_ms.saturating_add(LEASE_MS_MAX) < wall_ms() {
+        return Err(ClockError::OutOfRange);
+    }
+    controlled.set(setting, wall_ms())
+}
+
+/// Takes the setting of a peer. One that has ended long ago still says how far the cluster's time is behind.
+pub fn follow_peer(setting: Option<ClusterClock>) {
+    if let (Some(controlled), Some(setting)) = (CONTROLLED.get(), setting) {
+        let _ = controlled.set(setting, wall_ms()); // A bad setting is no reason to refuse the peer.
+    }
+}
+
+/// Compare the result only with other results of this function.
+#[must_use]
+pub fn now() -> Instant {
+    CONTROLLED.get().map_or_else(Instant::now, Controlled::now)
+}
+
+/// The time for the log, in Unix milliseconds. It is behind the wall clock by as much as time has stood.
+#[must_use]
+pub fn unix_ms() -> u64 {
+    setting().map_or_else(wall_ms, |setting| setting.time_at(wall_ms()))
+}
+
+pub async fn sleep_until(deadline: Instant) {
+    match CONTROLLED.get() {
+        // The box keeps this future small for a node at normal speed.
+        Some(controlled) => Box::pin(controlled.sleep_until(deadline)).await,
+        None => time::sleep_until(deadline).await,
+    }
+}
+
+pub async fn sleep(duration: Duration) {
+    sleep_until(now() + duration).await;
+}
+
+/// Returns `None` if the work has not ended in time.
+pub async fn timeout<T>(limit: Duration, work: impl Future<Output = T> + Unpin) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = sleep(limit) => None,
+    }
+}
+
+#[derive(Debug)]
+struct Controlled(watch::Sender<Course>);
+
+/// How the cluster's time has run since the last setting arrived.
+#[derive(Clone, Copy, Debug)]
+struct Course {
+    setting: ClusterClock,
+    real_start: Instant,
+    cluster_start: Instant,
+    lease_end: Instant,
+}
+
+impl Course {
+    fn time_at(&self, real: Instant) -> Instant {
+        let held = real.min(self.lease_end) - self.real_start;
+        let scaled = held * self.setting.speed_percent / ClusterClock::NORMAL_SPEED;
+        self.cluster_start + scaled + real.saturating_duration_since(self.lease_end)
+    }
+
+    /// The real time at which the cluster's time reaches a deadline.
+    fn real_time_of(&self, deadline: Instant) -> Instant {
+        let at_lease_end = self.time_at(self.lease_end);
+        if deadline > at_lease_end {
+            return self.lease_end + (deadline - at_lease_end);
+        }
+        let ahead = deadline.saturating_duration_since(self.cluster_start);
+        self.real_start + ahead * ClusterClock::NORMAL_SPEED / self.setting.speed_percent.max(1)
+    }
+}
+
+impl Controlled {
+    fn new() -> Controlled {
+        let now = Instant::now();
+        let course = Course { setting: ClusterClock::default(), real_start: now, cluster_start: now, lease_end: now };
+        Controlled(watch::Sender::new(course))
+    }
+
+    fn now(&self) -> Instant {
+        self.0.borrow().time_at(Instant::now())
+    }
+
+    fn set(&self, setting: ClusterClock, wall_ms: u64) -> Result<(), ClockError> {
+        if setting.speed_percent > SPEED_PERCENT_MAX {
+            return Err(ClockError::TooFast(setting.speed_percent));
+        }
+        let lease_ms = setting.until_ms.saturating_sub(wall_ms);
+        if lease_ms > LEASE_MS_MAX || setting.since_ms > setting.until_ms {
+            return Err(ClockError::OutOfRange);
+        }
+        self.0.send_if_modified(|course| {
+            if !setting.supersedes(&course.setting) {
+                return false;
+            }
+            let real_start = Instant::now();
+            let lease_end = real_start + Duration::from_millis(lease_ms);
+            *course = Course { setting, real_start, cluster_start: course.time_at(real_start), lease_end };
+            true
+        });
+        Ok(())
+    }
+
+    async fn sleep_until(&self, deadline: Instant) {
+        let mut course = self.0.subscribe();
+        while self.now() < deadline {
+            let due = course.borrow_and_update().real_time_of(deadline);
+            let _ = time::timeout_at(due, course.changed()).await; // In both cases the loop reads the clock again.
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WALL_MS: u64 = 1_000_000;
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn at_speed(speed_percent: u32) -> ClusterClock {
+        ClusterClock::default().continued(WALL_MS, speed_percent)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timer_follows_the_speed_until_the_lease_ends() {
+        for (speed_percent, real_ms) in [(200, 500), (50, 2_000), (10, 5_500), (0, 6_000)] {
+            let clock = Controlled::new();
+            let start = Instant::now();
+            let set = async { clock.set(at_speed(speed_percent), WALL_MS).unwrap() };
+            tokio::join!(clock.sleep_until(start + SECOND), set);
+            assert_eq!(start.elapsed().as_millis(), real_ms, "at {speed_percent} %");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_setting_that_was_overtaken_changes_nothing() {
+        let clock = Controlled::new();
+        let start = clock.now();
+        clock.set(at_speed(50).continued(WALL_MS, 0), WALL_MS).unwrap();
+        clock.set(at_speed(50), WALL_MS).unwrap();
+        time::sleep(SECOND).await;
+        assert_eq!(clock.now(), start);
+    }
+
+    #[test]
+    fn time_cannot_be_stopped_for_good_or_on_an_ordinary_node() {
+        let clock = Controlled::new();
+        for bad in
+            [ClusterClock { until_ms: u64::MAX, ..at_speed(0) }, ClusterClock { since_ms: u64::MAX, ..at_speed(0) }]
+        {
+            assert_eq!(clock.set(bad, WALL_MS), Err(ClockError::OutOfRange));
+        }
+        assert_eq!(clock.set(at_speed(1_001), WALL_MS), Err(ClockError::TooFast(1_001)));
+        assert_eq!(set(at_speed(0)), Err(ClockError::NotAllowed));
+    }
+}

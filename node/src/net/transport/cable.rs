@@ -1,0 +1,80 @@
+//! The messages in flight in slow motion. They stay with their sender for `timing.message_delay_ms` of the cluster's time, so an
+//! operator can still drop one.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+    time::Duration,
+};
+
+use raftdeck_host::cluster_time;
+use raftdeck_replica::codec::summary;
+use raftdeck_shared::wire::{RaftMessage, SentMessage};
+use tokio::time::Instant;
+
+/// The maximum of frames on one cable. Further ones are lost, as in every full queue of the transport.
+const FRAMES_MAX: usize = 4096;
+
+/// The cables of all open streams.
+#[derive(Debug, Default)]
+pub(super) struct Cables(Mutex<Vec<Weak<Cable>>>);
+
+/// The frames of one stream, oldest first.
+#[derive(Debug)]
+pub(super) struct Cable {
+    delay: Duration,
+    frames: Mutex<VecDeque<Frame>>,
+}
+
+#[derive(Debug)]
+struct Frame {
+    due: Instant,
+    messages: Vec<RaftMessage>,
+}
+
+impl Cables {
+    pub(super) fn open(&self, delay: Duration) -> Arc<Cable> {
+        let cable = Arc::new(Cable { delay, frames: Mutex::default() });
+        let mut cables = self.0.lock().expect("no holder panics");
+        cables.retain(|known| known.strong_count() > 0);
+        cables.push(Arc::downgrade(&cable));
+        cable
+    }
+
+    /// Returns whether the message was in flight.
+    pub(super) fn remove(&self, sent: &SentMessage) -> bool {
+        self.0.lock().expect("no holder panics").iter().filter_map(Weak::upgrade).any(|cable| cable.remove(sent))
+    }
+}
+
+impl Cable {
+    fn frames(&self) -> MutexGuard<'_, VecDeque<Frame>> {
+        self.frames.lock().expect("no holder panics")
+    }
+
+    pub(super) fn push(&self, messages: Vec<RaftMessage>) {
+        let mut frames = self.frames();
+        if frames.len() < FRAMES_MAX {
+            frames.push_back(Frame { due: cluster_time::now() + self.delay, messages });
+        }
+    }
+
+    /// Waits for the messages of the oldest frame. Returns `None` at once if there is no frame.
+    pub(super) async fn arrival(&self) -> Option<Vec<RaftMessage>> {
+        let due = self.frames().front()?.due;
+        cluster_time::sleep_until(due).await;
+        self.frames().pop_front().map(|frame| frame.messages)
+    }
+
+    fn remove(&self, sent: &SentMessage) -> bool {
+        // A summary lacks what is added to it for observers.
+        let wanted = Some(SentMessage { at_ms: 0, logical: 0, delay_ms: 0, ..*sent });
+        for frame in &mut *self.frames() {
+            if let Some(place) = frame.messages.iter().position(|message| summary::of_message(message) == wanted) {
+                frame.messages.remove(place);
+                return true;
+            }
+        }
+        false
+    }
+}
