@@ -114,6 +114,13 @@ impl Lesson {
         Ok(Lesson { title, simulated, setup, steps })
     }
 
+    /// Whether its cluster has a clock that can be stopped.
+    #[must_use]
+    pub fn is_slow_motion(&self) -> bool {
+        let mut commands = self.setup.iter().filter_map(|line| line.command.as_ref());
+        commands.any(|command| matches!(command, Statement::Cluster { timing, .. } if timing.is_slow_motion()))
+    }
+
     /// How long it takes, in minutes.
     #[must_use]
     pub fn minutes(&self) -> usize {

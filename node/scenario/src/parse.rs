@@ -4,7 +4,11 @@
 
 use std::cmp::Ordering;
 
-use raftdeck_shared::{cluster::GroupSettings, groups::GROUPS_MAX, wire::Role};
+use raftdeck_shared::{
+    cluster::{GroupSettings, Timing},
+    groups::GROUPS_MAX,
+    wire::Role,
+};
 use raftdeck_types::NodeId;
 
 use crate::{
@@ -130,22 +134,16 @@ fn line(code: &str) -> Result<Option<Statement>, String> {
 /// Parses the words of one line.
 fn command(words: &[&str]) -> Result<Statement, String> {
     Ok(match words {
-        ["cluster", nodes] => {
-            Statement::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: false, groups: None }
+        ["cluster", nodes, speed @ ..] if let Some(timing) = timing(speed) => {
+            Statement::Cluster { nodes: cluster_size(nodes)?, batch: None, timing, groups: None }
         }
-        ["cluster", nodes, "slow"] => {
-            Statement::Cluster { nodes: cluster_size(nodes)?, batch: None, slow: true, groups: None }
+        ["cluster", nodes, speed @ .., "batch", entries] if let Some(timing) = timing(speed) => {
+            Statement::Cluster { nodes: cluster_size(nodes)?, batch: Some(batch(entries)?), timing, groups: None }
         }
-        ["cluster", nodes, speed @ .., "batch", entries] if matches!(speed, [] | ["slow"]) => Statement::Cluster {
-            nodes: cluster_size(nodes)?,
-            batch: Some(batch(entries)?),
-            slow: !speed.is_empty(),
-            groups: None,
-        },
         ["cluster", nodes, "groups", count, rest @ ..] => Statement::Cluster {
             nodes: cluster_size(nodes)?,
             batch: None,
-            slow: false,
+            timing: Timing::default(),
             groups: Some(groups(count, rest)?),
         },
         ["run", time] => Statement::Run(duration_us(time)?),
@@ -323,6 +321,16 @@ fn value_name(word: &str) -> Result<String, String> {
     }
 }
 
+fn timing(words: &[&str]) -> Option<Timing> {
+    match words {
+        [] => Some(Timing::default()),
+        ["slow-motion"] => Some(Timing::slow_motion()),
+        // The files of earlier releases count on fast messages.
+        ["slow"] => Some(Timing::slow()),
+        _ => None,
+    }
+}
+
 fn cluster_size(word: &str) -> Result<u64, String> {
     let size = word.parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes));
     size.ok_or_else(|| format!("expected 1 to {NODES_MAX} nodes, got {word}"))
@@ -450,7 +458,7 @@ mod tests {
         assert_eq!(
             commands,
             [
-                Statement::Cluster { nodes: 3, batch: None, slow: false, groups: None },
+                Statement::Cluster { nodes: 3, batch: None, timing: Timing::default(), groups: None },
                 Statement::Run(20_000),
                 Statement::Cut { left: vec![n1], right: vec![n2, n3], one_way: false, traffic: Traffic::All },
                 Statement::Cut { left: vec![n1], right: vec![n2], one_way: true, traffic: Traffic::Votes },

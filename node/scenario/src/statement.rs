@@ -19,7 +19,10 @@
 
 use std::cmp::Ordering;
 
-use raftdeck_shared::{cluster::GroupSettings, wire::Role};
+use raftdeck_shared::{
+    cluster::{GroupSettings, Timing},
+    wire::Role,
+};
 use raftdeck_types::{GroupId, NodeId};
 use thiserror::Error;
 
@@ -39,8 +42,7 @@ pub enum Statement {
         nodes: u64,
         /// The largest number of entries in an append.
         batch: Option<usize>,
-        /// With timers that one can watch.
-        slow: bool,
+        timing: Timing,
         /// If there are several groups.
         groups: Option<GroupSettings>,
     },

@@ -11,17 +11,19 @@ use raftdeck_shared::{
     wire::{NewJob, SubmitRequest, Submitted},
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use crate::{
     caller::Caller,
-    cluster::{CALL_TIMEOUT, Target, View},
+    cluster::{CALL_TIMEOUT, Target, View, time},
     failure::Failure,
     text::cells::clean,
 };
 
 /// A leader without a majority answers when it steps down, which takes up to two election timeouts.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The real time for which a client in the console may be held up by a stopped clock.
+const STANDSTILL_MAX: Duration = Duration::from_secs(3600);
 
 /// Recordings have these. A node is named by the address of its API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,8 +58,13 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
     let client: Client =
         target.client_of_caller()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
     // The client has to outlast a failover, and in slow motion that takes much longer.
-    let is_slow = target.file.as_ref().is_some_and(|file| file.timing.message_delay_ms > 0);
-    let outcome = client.submit(job, if is_slow { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT }).await;
+    let limit = if is_slow_motion(target) { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT };
+    let outcome = if follows_clock(target) {
+        let submit = Box::pin(client.submit(job, STANDSTILL_MAX));
+        time::timeout(target, limit, submit).await.unwrap_or_else(|| Err(no_reply(limit)))
+    } else {
+        client.submit(job, limit).await
+    };
     reporter.ended(&outcome);
     Ok(outcome?)
 }
@@ -71,16 +78,35 @@ pub async fn once(target: &Target, node: &str, job: NewJob) -> Result<Submitted,
     let mut service = jobs(target.credentials.channel(&api).map_err(|error| error.to_string())?);
     let reporter = Reporter::new(target);
     reporter.sent(&api);
-    let outcome = match timeout(ONCE_TIMEOUT, service.submit(SubmitRequest { job: Some(job), session: None })).await {
-        Ok(Ok(reply)) => reply.into_inner().job.ok_or_else(|| ClientError::Unknown("the reply has no job".into())),
-        Ok(Err(status)) => Err(error_of_attempt(&status)),
-        Err(_) => Err(ClientError::Unknown(format!("no reply within {} s", ONCE_TIMEOUT.as_secs()))),
+    let outcome = match time::timeout(
+        target,
+        ONCE_TIMEOUT,
+        service.submit(SubmitRequest { job: Some(job), session: None }),
+    )
+    .await
+    {
+        Some(Ok(reply)) => reply.into_inner().job.ok_or_else(|| ClientError::Unknown("the reply has no job".into())),
+        Some(Err(status)) => Err(error_of_attempt(&status)),
+        None => Err(no_reply(ONCE_TIMEOUT)),
     };
     reporter.ended(&outcome);
     outcome.map_err(|error| match error {
         ClientError::Unknown(_) => format!("{node}: {error}").into(),
         ClientError::NotDone(_) | ClientError::Refused { .. } => format!("{node} did not take the job: {error}").into(),
     })
+}
+
+fn is_slow_motion(target: &Target) -> bool {
+    target.file.as_ref().is_some_and(|file| file.timing.is_slow_motion())
+}
+
+/// Whether the client waits in the cluster's time. Its attempts then end by the time limits of the nodes.
+fn follows_clock(target: &Target) -> bool {
+    is_slow_motion(target) && !target.caller.is_command_line()
+}
+
+fn no_reply(limit: Duration) -> ClientError {
+    ClientError::Unknown(format!("no reply within {} s", limit.as_secs()))
 }
 
 /// Shows the steps to the caller.
@@ -119,6 +145,10 @@ impl Reporter {
 }
 
 impl AttemptListener for Reporter {
+    fn attempt_timeout_min(&self) -> Duration {
+        if follows_clock(&self.target) { STANDSTILL_MAX } else { Duration::ZERO }
+    }
+
     fn sent(&self, address: &str) {
         self.show(Step::Sent { api: clean(address) });
     }

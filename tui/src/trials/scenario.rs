@@ -162,7 +162,7 @@ fn destroys_data(scenario: &Scenario) -> bool {
 /// Checks that the running cluster is one that the scenario is written for.
 fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
     for line in &scenario.lines {
-        let Some(Statement::Cluster { nodes, slow, groups, .. }) = line.command else { continue };
+        let Some(Statement::Cluster { nodes, timing, groups, .. }) = line.command else { continue };
         let wanted = groups.map_or(1, |groups| groups.count);
         let health = view.health();
         let groups = health.groups();
@@ -175,7 +175,8 @@ fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
             return Err(format!("line {}: expected a cluster of n1 to n{nodes}, found {found}", line.number));
         }
         let timeout_ms = view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default();
-        if timeout_ms > 0 && slow != (timeout_ms >= Timing::slow().election_min_ms) {
+        let slow = timing != Timing::default();
+        if timeout_ms > 0 && slow != (timeout_ms >= Timing::slow_motion().election_min_ms) {
             let (wanted, how) = if slow { ("slow", "`up --slow`") } else { ("normal", "`up` without --slow") };
             return Err(format!("line {}: expected a cluster at {wanted} speed, as {how} creates it", line.number));
         }

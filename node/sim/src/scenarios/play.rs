@@ -71,8 +71,8 @@ pub(crate) fn perform(
             None => line.clone(),
         };
         let happened = match (&filled.command, &mut player) {
-            (Some(Statement::Cluster { nodes, batch, slow, .. }), _) => {
-                let world = Simulated::new(*nodes, *batch, *slow, seed).map_err(|broken| stopped(broken.into()))?;
+            (Some(Statement::Cluster { nodes, batch, timing, .. }), _) => {
+                let world = Simulated::new(*nodes, *batch, *timing, seed).map_err(|broken| stopped(broken.into()))?;
                 let player = player.insert(Player::new(world));
                 if let Some(observer) = observer {
                     let about = scenario.lines[..=at].iter().map(|line| line.text.clone());

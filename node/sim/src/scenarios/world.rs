@@ -58,14 +58,15 @@ pub(crate) struct Simulated {
     clocks: BTreeMap<NodeId, (u64, i64)>,
     /// The faults of shell commands, each with the time of its end.
     timed: BTreeMap<shell::Timed, u64>,
+    /// The delay of slow motion, to which that of a scenario is added.
+    base_delay_us: u64,
 }
 
 impl Simulated {
-    pub(crate) fn new(nodes: u64, batch: Option<usize>, slow: bool, seed: u64) -> Result<Simulated, Violation> {
+    pub(crate) fn new(nodes: u64, batch: Option<usize>, timing: Timing, seed: u64) -> Result<Simulated, Violation> {
         let calm = Options::calm(nodes, seed);
         let batch_entries_max = batch.unwrap_or(calm.batch_entries_max);
-        let timing = if slow { Timing::slow() } else { calm.timing };
-        Ok(Simulated {
+        let mut world = Simulated {
             cluster: Cluster::new(Options { batch_entries_max, timing, ..calm })?,
             programs: Executor::default(),
             sessions: BTreeMap::new(),
@@ -74,7 +75,12 @@ impl Simulated {
             load: None,
             clocks: BTreeMap::new(),
             timed: BTreeMap::new(),
-        })
+            base_delay_us: timing.message_delay_ms * 1000,
+        };
+        if timing.is_slow_motion() {
+            world.conditions(Condition::Delay(0, 0));
+        }
+        Ok(world)
     }
 
     /// Lets time pass, at most until something happens. Runs the programs and submits the jobs of the load when they are due.
@@ -233,7 +239,9 @@ impl Simulated {
             Condition::Loss(percent) => conditions.loss = f64::from(percent) / 100.0,
             Condition::Duplicate(percent) => conditions.duplicate = f64::from(percent) / 100.0,
             Condition::Replay(percent) => conditions.replay = f64::from(percent) / 100.0,
-            Condition::Delay(minimum, maximum) => conditions.delay_us = minimum..=maximum,
+            Condition::Delay(minimum, maximum) => {
+                conditions.delay_us = self.base_delay_us + minimum..=self.base_delay_us + maximum;
+            }
         }
         self.cluster.set_conditions(conditions);
     }

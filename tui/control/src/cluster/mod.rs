@@ -16,6 +16,7 @@ pub mod reports;
 pub mod select;
 pub mod target;
 pub mod temporary;
+pub mod time;
 pub mod view;
 
 pub use self::{

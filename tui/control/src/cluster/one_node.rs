@@ -93,6 +93,16 @@ pub async fn inject(
     .await
 }
 
+pub async fn set_clock(
+    credentials: &ClusterCredentials,
+    api: &str,
+    setting: wire::ClusterClock,
+) -> Result<wire::SetClockReply, Status> {
+    let request = Request::new(setting);
+    answer(credentials, api, FAULT_TIMEOUT, request, |mut admin, request| async move { admin.set_clock(request).await })
+        .await
+}
+
 /// Heals these faults of a node, or all if none is named.
 pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
     let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use raftdeck_shared::cluster::ClusterFile;
 
-use super::{View, ready};
+use super::{Target, View, ready, time};
 use crate::launch::directory::ClusterDirectory;
 
 /// A cluster whose nodes are stopped, and whose folder is removed, when this value is dropped.
@@ -27,6 +27,20 @@ impl Temporary {
     pub async fn start(&self) -> Result<View, String> {
         let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
         ready::start_all(&self.directory, &nodes, None).await
+    }
+
+    /// Starts all nodes, and does not wait for their first election. In slow motion, their timers have only just begun then.
+    pub async fn start_without_leader(&self) -> Result<(), String> {
+        let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
+        if !self.directory.file.timing.is_slow_motion() {
+            return ready::start(&self.directory, &nodes, None).await;
+        }
+        let start = async {
+            ready::start(&self.directory, &nodes, None).await?;
+            ready::connected(&self.directory).await;
+            Ok(())
+        };
+        time::stopped_during(&Target::of_directory(&self.directory), start).await
     }
 
     /// Stops the nodes, and leaves their logs and data in the returned folder.

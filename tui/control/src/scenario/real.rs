@@ -3,6 +3,7 @@
 //! Faults last for the longest time that nodes allow: they end by a command, not by themselves.
 
 use std::{
+    cell::RefCell,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -32,7 +33,7 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    cluster::{CALL_TIMEOUT, Row, Target, View, groups, one_node, ready},
+    cluster::{CALL_TIMEOUT, Row, Target, View, groups, one_node, ready, time::Stopwatch},
     commands,
     launch::ClusterDirectory,
     launch::bit_flip::flip_jobs,
@@ -66,6 +67,8 @@ pub struct Real {
     has_shell_faults: bool,
     pub(super) clients: Clients,
     started: Instant,
+    /// The times of a scenario are those of its cluster, which a console may stop.
+    stopwatch: RefCell<Stopwatch>,
     /// The fault that applies to all links.
     conditions: LinkFault,
     /// The jobs a second that a client submits, and its task.
@@ -83,6 +86,7 @@ impl Real {
         let runtime = Handle::current();
         Real {
             clients: Clients::new(runtime.clone(), target.credentials.clone()),
+            stopwatch: RefCell::new(Stopwatch::new(target.clone())),
             runtime,
             target,
             verbs,
@@ -94,14 +98,18 @@ impl Real {
         }
     }
 
-    /// Lets time pass, but not after an interrupt.
+    fn elapsed(&self) -> Duration {
+        self.runtime.block_on(self.stopwatch.borrow_mut().elapsed())
+    }
+
+    /// Lets the cluster's time pass, but not after an interrupt.
     fn sleep(&self, time: Duration) -> Result<(), Stop> {
-        let until = Instant::now() + time;
+        let until = self.elapsed() + time;
         loop {
             if self.interrupted.load(Ordering::Relaxed) {
                 return Err(unexpected("interrupted"));
             }
-            let left = until.saturating_duration_since(Instant::now());
+            let left = until.saturating_sub(self.elapsed());
             if left.is_zero() {
                 return Ok(());
             }
@@ -148,8 +156,8 @@ impl Real {
         let mut command = self.verbs.parse(words).map_err(Stop::Unexpected)?;
         let target = self.target_now()?;
         if command.names_leader() {
-            let until = Instant::now() + LEADER_TIMEOUT;
-            while self.view().leader().is_none() && Instant::now() < until {
+            let until = self.elapsed() + LEADER_TIMEOUT;
+            while self.view().leader().is_none() && self.elapsed() < until {
                 self.sleep(LOOK_EVERY)?;
             }
             let cluster = self.runtime.block_on(commands::Cluster::gather(&target));
@@ -255,8 +263,8 @@ impl Real {
 
     /// Waits until a node has answered a request or has it in its log, as it has in the simulator at once.
     fn wait_until_taken(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
-        let until = Instant::now() + ACCEPT_TIMEOUT;
-        while !self.clients.is_answered() && self.last(node) <= before && Instant::now() < until {
+        let until = self.elapsed() + ACCEPT_TIMEOUT;
+        while !self.clients.is_answered() && self.last(node) <= before && self.elapsed() < until {
             self.sleep(LOOK_EVERY)?;
         }
         Ok(())
@@ -264,9 +272,9 @@ impl Real {
 
     /// Sends a request that needs the answer to an earlier one.
     fn when_answered(&mut self, mut send: impl FnMut(&mut Clients) -> Result<bool, String>) -> Result<(), Stop> {
-        let until = Instant::now() + ANSWER_TIMEOUT;
+        let until = self.elapsed() + ANSWER_TIMEOUT;
         while !send(&mut self.clients).map_err(Stop::Unexpected)? {
-            if Instant::now() >= until {
+            if self.elapsed() >= until {
                 return Err(unexpected("the request before it has no answer"));
             }
             self.sleep(LOOK_EVERY)?;
@@ -371,7 +379,8 @@ impl Real {
         let Some(each) = Duration::from_secs(1).checked_div(u32::try_from(jobs).unwrap_or(u32::MAX)) else {
             return Ok(());
         };
-        let load = self.runtime.spawn(submit_load(Arc::new(self.client()?), each));
+        let stopwatch = Stopwatch::new(self.target.clone());
+        let load = self.runtime.spawn(submit_load(Arc::new(self.client()?), stopwatch, each));
         self.load = Some((jobs, load.abort_handle()));
         Ok(())
     }
@@ -386,10 +395,11 @@ impl Real {
     }
 }
 
-async fn submit_load(client: Arc<Client>, each: Duration) {
-    let mut interval = tokio::time::interval(each);
+async fn submit_load(client: Arc<Client>, mut stopwatch: Stopwatch, each: Duration) {
+    let mut due = Duration::ZERO;
     loop {
-        interval.tick().await;
+        stopwatch.sleep_until(due).await;
+        due += each;
         let job = wire::NewJob { handler: "echo".into(), payload: "load".into(), ..wire::NewJob::default() };
         let client = Arc::clone(&client);
         // A submit that waits for a leader does not delay the next one.
@@ -476,7 +486,7 @@ impl World for Real {
     }
 
     fn now_us(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
+        u64::try_from(self.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
     fn nodes(&mut self) -> Nodes {
@@ -508,7 +518,10 @@ impl World for Real {
 
     fn answered_us(&self, client: u64) -> Option<u64> {
         let (_, at) = self.clients.answer(client)?;
-        u64::try_from(at.duration_since(self.started).as_micros()).ok()
+        if !self.stopwatch.borrow().is_real_time() {
+            return None;
+        }
+        u64::try_from(self.elapsed().saturating_sub(at.elapsed()).as_micros()).ok()
     }
 
     fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop> {

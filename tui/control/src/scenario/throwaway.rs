@@ -1,13 +1,12 @@
 //! A cluster that is started for one scenario, as its `cluster` line describes it, and removed afterwards.
 
 use raftdeck_scenario::statement::{Line, Scenario, Statement};
-use raftdeck_shared::cluster::Timing;
 use tokio::sync::Mutex;
 
 use super::{play, support::check};
 use crate::{
     caller::Caller,
-    cluster::{Target, ready, temporary::Temporary},
+    cluster::{Target, temporary::Temporary},
     launch::{new_file, ports},
     verbs::Verbs,
 };
@@ -18,22 +17,19 @@ static STARTING: Mutex<()> = Mutex::const_new(());
 /// Starts the nodes. They have no leader yet: a scenario may want to see the first election.
 pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String> {
     let cluster = scenario.lines.iter().find_map(|line| match line.command {
-        Some(Statement::Cluster { nodes, slow, groups, .. }) => Some((nodes, slow, groups)),
+        Some(Statement::Cluster { nodes, timing, groups, .. }) => Some((nodes, timing, groups)),
         _ => None,
     });
-    let (nodes, slow, groups) = cluster.ok_or("expected a cluster, such as: cluster 3")?;
+    let (nodes, timing, groups) = cluster.ok_or("expected a cluster, such as: cluster 3")?;
     let _starting = STARTING.lock().await;
     let mut file = new_file(ports::free(usize::try_from(nodes).unwrap_or(usize::MAX))?);
     file.enable_faults = true;
     file.groups = groups.unwrap_or_default();
     // As in the simulator, only the clients of the scenario write to the log.
     file.executor.concurrency = 0;
-    if slow {
-        file.timing = Timing::slow();
-    }
+    file.timing = timing;
     let cluster = Temporary::create(verb, None, &file)?;
-    let nodes: Vec<_> = cluster.directory.file.nodes.iter().collect();
-    ready::start(&cluster.directory, &nodes, None).await?;
+    cluster.start_without_leader().await?;
     Ok(cluster)
 }
 
