@@ -24,6 +24,7 @@ use super::{
 };
 use crate::world::{
     NODES_MAX, World,
+    clock::Clock,
     events::Stamp,
     fact::{Fact, NodeMsg, Record, Time},
     traffic,
@@ -109,6 +110,8 @@ pub struct History {
     newest: Stamp,
     /// Since when each node is known. Its older observations are shown at that moment, because it has no row before.
     members: Vec<Stamp>,
+    /// Nodes report a setting of the clock a little late, so the past is shown with all that are known by now.
+    pub(super) clock: Clock,
 }
 
 impl Default for History {
@@ -156,6 +159,7 @@ impl History {
             arrivals: 0,
             newest: Stamp::default(),
             members: Vec::new(),
+            clock: Clock::default(),
         }
     }
 
@@ -182,6 +186,7 @@ impl History {
             mark => mark,
         };
         self.broken = broken;
+        self.clock.clone_from(&after.clock);
         let moment = self.moment(&record);
         // A node that was not heard for a minute reports all of it at once, and each fact is behind some ten thousand others.
         let place = self.records.partition_point(|kept| kept.moment <= moment);

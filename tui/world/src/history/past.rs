@@ -80,7 +80,9 @@ impl Playback {
     pub fn play(&mut self, history: &History, now: Time, end_ms: u64) {
         let by = now.run_ms.saturating_sub(self.moved_run_ms).saturating_mul(SPEEDS[self.speed]);
         self.moved_run_ms = now.run_ms;
-        let at_cms = self.at_cms.saturating_add(by).min(end_ms.saturating_mul(100));
+        // Where the cluster's time stood, there is nothing to play.
+        let skipped = history.clock.standstill_left_ms(self.world.now.unix_ms).saturating_mul(100);
+        let at_cms = self.at_cms.saturating_add(by).saturating_add(skipped).min(end_ms.saturating_mul(100));
         let upto = history.moment_at(at_cms / 100);
         let Some(mut replay) = self.replay.take() else { return self.go(history, at_cms, upto) };
         if !replay.holds(by.div_ceil(100)) {
@@ -132,6 +134,7 @@ impl Playback {
             self.world = history.world_at(position);
         }
         (self.upto, self.position, self.at_cms) = (upto, position, at_cms);
+        self.world.clock.clone_from(&history.clock);
         // Ages are those of the moment, not of the fact before it.
         let passed = self.at_ms().saturating_sub(self.world.now.run_ms);
         self.world.now.run_ms += passed;

@@ -52,13 +52,15 @@ impl Replay {
     /// Finds the last election or fault before a position. An election begins with the fault that has caused it.
     pub fn of_last(history: &History, before: u64, election_timeout_ms: u64) -> Option<Replay> {
         let time = |position: u64| history.place(position).map_or(0, |(time, _)| time.run_ms);
+        let wall_ms = |position: u64| history.place(position).map_or(0, |(time, _)| time.unix_ms);
+        let between_ms = |from: u64, until: u64| history.clock.span_ms(wall_ms(from), wall_ms(until));
         let is_part = |fact: &Fact, _| is_fault(fact) || matches!(new_role(fact), Some(Role::Candidate | Role::Leader));
         // The timeout is drawn at random, and a leader that hears nobody waits as long again before it steps down.
         let gap_max_ms = 5 * election_timeout_ms;
 
         let mut first = history.find(before, true, is_part)?;
         while let Some(earlier) = history.find(first, true, is_part) {
-            let gap_ms = time(first).saturating_sub(time(earlier));
+            let gap_ms = between_ms(earlier, first);
             let belongs = if is_fault(history.fact(first)?.0) {
                 gap_ms <= SAME_FAULT_MS
             } else {
@@ -72,7 +74,7 @@ impl Replay {
         let mut last = first;
         while new_role(history.fact(last)?.0) != Some(Role::Leader)
             && let Some(later) = history.find(last + 1, false, |fact, mark| is_part(fact, mark) && !is_fault(fact))
-            && time(later).saturating_sub(time(last)) <= gap_max_ms
+            && between_ms(last, later) <= gap_max_ms
         {
             last = later;
         }

@@ -1,6 +1,5 @@
 //! One sentence that says what has just happened in Raft, and why. With names of two letters, each fits into 76 cells.
 
-use raftdeck_control::cluster::quorum::is_frozen;
 use raftdeck_shared::{
     ids::{NodeId, Term},
     wire::{Cause, Observation, Reason, Role, VoteCast, VoteRefusal, fault_spec::Fault, observation::What},
@@ -15,21 +14,76 @@ const NEWS_MS: u64 = 12_000;
 /// A node that is cut off asks for pre-votes all the time. That does not replace another sentence within this time.
 const READING_MS: u64 = 2_500;
 
-type Caption = (Tone, String);
+/// One message may cause several events within this time. Of those, a step of a job says the least.
+const SAME_CAUSE_MS: u64 = 50;
+
+pub type Caption = (Tone, String);
 
 impl World {
     pub fn caption(&self, overview: &Overview) -> Caption {
-        let now_ms = self.now.unix_ms;
+        let missing = Vec::from_iter(self.missing_first_members(overview).into_iter().map(|node| self.name(node)));
+        if self.live() > 0 && !missing.is_empty() {
+            return (
+                Tone::Warn,
+                format!("Only the first election needs all members. It waits for {}.", missing.join(" ")),
+            );
+        }
+        if let Some(split) = self.split_vote(overview) {
+            return split;
+        }
         let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_sign_ms(node));
-        let since_ms = now_ms.saturating_sub(NEWS_MS).max(down.map_or(0, last_sign_ms));
-        let recent = || self.events.rare().rev().take_while(|o| o.at_ms >= since_ms);
-        let is_read = |o: &Observation| now_ms.saturating_sub(o.at_ms) > READING_MS;
-        let unread = recent().take_while(|o| !is_read(o)).filter(|o| !is_of_pre_vote(o) && overview.leader.is_some());
+        let is_news = |at_ms| at_ms >= down.map_or(0, last_sign_ms) && self.age_ms(at_ms) <= NEWS_MS;
+        let recent = || self.events.rare().rev().take_while(|o| is_news(o.at_ms));
+        let is_read = |o: &Observation| self.age_ms(o.at_ms) > READING_MS;
+        let is_beyond_pre_votes =
+            overview.leader.is_some() || self.live_statuses().any(|status| status.role() == Role::Candidate);
+        let unread = recent().take_while(|o| !is_read(o)).filter(|o| !is_of_pre_vote(o) && is_beyond_pre_votes);
         // While pre-votes fail again and again, the reason says more than the next try.
         let is_try = |o: &Observation| is_of_pre_vote(o) || self.explain(overview, o).is_none();
-        let refusals = recent().take_while(|o| is_try(o)).filter(|o| refuses_stale_log(o));
+        let is_progress = |o: &Observation| match &o.what {
+            Some(What::VoteCast(vote)) => vote.refusal() == VoteRefusal::None && self.explain(overview, o).is_some(),
+            _ => false,
+        };
+        let refusals = recent().take_while(|o| is_try(o) && !is_progress(o)).filter(|o| refuses_stale_log(o));
         let mut by_rank = unread.chain(refusals).chain(recent());
-        by_rank.find_map(|o| self.explain(overview, o)).unwrap_or_else(|| self.state(overview))
+        let event = by_rank.find_map(|o| Some((o.at_ms, self.explain(overview, o)?)));
+        let (event_ms, caption) = event.unwrap_or_else(|| (0, self.state(overview)));
+        self.log_caption(|at_ms| is_news(at_ms) && at_ms > event_ms.saturating_add(SAME_CAUSE_MS)).unwrap_or(caption)
+    }
+
+    /// Names the candidates of a term that none of them has won, until a node tries the next term.
+    fn split_vote(&self, overview: &Overview) -> Option<Caption> {
+        let term = self.live_statuses().map(|status| status.term).max()?;
+        let in_term = || self.live_statuses().filter(|status| status.term == term);
+        let candidates = Vec::from_iter(in_term().filter(|status| status.role() == Role::Candidate));
+        let is_over = in_term().any(|status| matches!(status.role(), Role::Leader | Role::PreCandidate));
+        if candidates.len() < 2 || is_over {
+            return None;
+        }
+        let votes_for = |node| in_term().filter(|status| status.voted_for == node).count();
+        let most = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
+        let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
+        let needed = overview.network.voters.share(|_| true).needed();
+        let term = Term(term);
+        if most >= needed {
+            None
+        } else if most + undecided >= needed {
+            let names = Vec::from_iter(candidates.iter().map(|candidate| &*candidate.name)).join(" and ");
+            Some((Tone::Warn, format!("{names} are candidates in {term}, and each node has only one vote.")))
+        } else {
+            let tallies =
+                candidates.iter().map(|candidate| format!("{} has {}", candidate.name, votes_for(candidate.node)));
+            let tallies = Vec::from_iter(tallies).join(", ");
+            Some((Tone::Bad, format!("Split vote: {tallies}, and {needed} are needed. Nobody wins {term}.")))
+        }
+    }
+
+    /// The first members that a new cluster still waits for.
+    fn missing_first_members(&self, overview: &Overview) -> Vec<NodeId> {
+        if self.live_statuses().any(|status| status.term > 0) {
+            return Vec::new();
+        }
+        overview.network.voters.all().into_iter().filter(|voter| !overview.up(*voter)).collect()
     }
 
     /// Whether neither the console nor another node has a connection to a member.
@@ -51,9 +105,6 @@ impl World {
         let stale = overview.stale.iter().find_map(|slot| self.node(*slot));
         let leader = overview.leader.and_then(|slot| self.node(slot));
         match (leader, stale) {
-            _ if self.live_statuses().all(|status| is_frozen(status)) => {
-                (Tone::Warn, "All nodes are frozen, and their timers stand still.".into())
-            }
             _ if !overview.network.has_quorum() => {
                 (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
             }
@@ -99,13 +150,18 @@ impl World {
             What::FaultEnded(ended) if matches!(fault::kind(ended)?, Fault::ElectionTimeout(_)) => return None,
             What::FaultEnded(_) if overview.leader.is_none() => self.state(overview),
             What::FaultEnded(_) if self.faults() == (0, 0) => (Tone::Plain, "The last fault is healed.".into()),
+            What::NodeStarted(_) if overview.term == Term(0) => return None,
             What::NodeStarted(_) => {
                 (Tone::Plain, format!("{node} starts as a follower, with the log that is on its disk."))
             }
             What::MembershipChanged(_) if !overview.network.voters.outgoing.is_empty() => {
                 (Tone::Warn, "The members change: a commit needs a majority of the old and of the new.".into())
             }
-            What::SnapshotInstalled(_) | What::TransferStarted(_) | What::DiskDamaged(_) | What::DiskRepaired(_) => {
+            What::SnapshotInstalled(snapshot) => (
+                Tone::Good,
+                format!("{node} takes the leader's snapshot in place of all entries up to {}.", snapshot.index),
+            ),
+            What::TransferStarted(_) | What::DiskDamaged(_) | What::DiskRepaired(_) => {
                 (Tone::Plain, event_text::text(o, &|id| self.name(id)))
             }
             _ => return None,
@@ -171,6 +227,9 @@ impl World {
         let candidate = self.name(NodeId(vote.candidate));
         let other = self.name(NodeId(vote.refused_for));
         let why = match vote.refusal() {
+            VoteRefusal::None if vote.pre && self.may_win_pre_vote(overview, NodeId(vote.candidate)) => {
+                return Some((Tone::Warn, format!("{node} hears no leader either, and would vote for {candidate}.")));
+            }
             VoteRefusal::None | VoteRefusal::AlreadyVoted | VoteRefusal::StaleTerm if vote.pre || is_decided => {
                 return None;
             }
@@ -190,6 +249,12 @@ impl World {
             VoteRefusal::Damaged => "its own disk has lost data".to_owned(),
         };
         Some((Tone::Warn, format!("{node} refuses to vote for {candidate}: {why}.")))
+    }
+
+    fn may_win_pre_vote(&self, overview: &Overview, candidate: NodeId) -> bool {
+        let status = self.by_id(candidate).and_then(Node::live_status);
+        let is_asking = status.is_some_and(|status| status.role() == Role::PreCandidate);
+        is_asking && overview.leader.is_none() && overview.network.can_lead(candidate)
     }
 
     /// The votes that a node has counted in its last vote or pre-vote, beginning with its own.

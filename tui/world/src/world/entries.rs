@@ -86,6 +86,11 @@ impl Entries {
         self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Submit)
     }
 
+    /// The entry at an index whose jobs were seen to be applied.
+    pub(super) fn applied_at(&self, index: Index) -> Option<EntryId> {
+        self.0.iter().find(|(id, content)| id.index == index && content.jobs.is_some()).map(|(id, _)| *id)
+    }
+
     /// The entries with new jobs, by term and index.
     pub fn with_jobs(&self) -> impl DoubleEndedIterator<Item = EntryId> {
         self.0.iter().filter(|(_, content)| content.purpose == EntryPurpose::Submit).map(|(id, _)| *id)
@@ -120,7 +125,10 @@ impl World {
     pub fn fate(&self, overview: &Overview, entry: EntryId) -> Option<Fate> {
         let logs = || self.nodes.iter().filter_map(|node| Some((node, node.last_status()?)));
         let has = |node: &Node| node.log.term_at(entry.index) == Some(entry.term);
-        let holders = || logs().filter(|(node, _)| has(node));
+        // A snapshot has all committed entries before the first one of the log.
+        let is_committed = self.entries.0.get(&entry).is_some_and(|content| content.jobs.is_some())
+            || logs().any(|(node, status)| has(node) && status.commit >= entry.index.0);
+        let holders = || logs().filter(|(node, status)| has(node) || (is_committed && entry.index.0 < status.first));
         let stored = holders()
             .filter(|(_, status)| status.durable >= entry.index.0 && overview.network.voters.contains(status.id()))
             .count();

@@ -33,7 +33,7 @@ pub struct Followed {
     submits: VecDeque<Submit>,
     /// The job of another client, if it is newer than all submits.
     other: Option<EntryId>,
-    last_step_run_ms: u64,
+    last_step_ms: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -99,7 +99,7 @@ impl World {
             Step::Left if submit.asked.is_empty() => return,
             Step::Left => drop(submit.told.get_or_insert_with(|| Told::Unknown("it stopped waiting".into()))),
         }
-        self.followed.last_step_run_ms = self.now.run_ms;
+        self.followed.last_step_ms = self.now.unix_ms;
         self.followed.turn_to(submit);
     }
 
@@ -123,7 +123,7 @@ impl World {
         if let Some(entry) = self.followed.other.filter(|_| with_others) {
             return Vec::from_iter(self.entry_phrase(overview, entry));
         }
-        let is_recent = self.now.run_ms.saturating_sub(self.followed.last_step_run_ms) < RECENT_MS;
+        let is_recent = self.age_ms(self.followed.last_step_ms) < RECENT_MS;
         let Some(submit) = self.followed.submits.back().filter(|_| with_others || is_recent) else { return Vec::new() };
         let entry = self.entry_of(submit).and_then(|entry| self.entry_phrase(overview, entry));
         let client = self.client_phrase(submit, entry.is_none());
@@ -137,10 +137,9 @@ impl World {
         }
         if let Some(Told::Done { index, .. }) = submit.told {
             let mut committed = self.nodes.iter().filter(|node| node.last_status().is_some_and(|s| s.commit >= index));
-            return Some(EntryId {
-                term: committed.find_map(|node| node.log.term_at(Index(index)))?,
-                index: Index(index),
-            });
+            let index = Index(index);
+            let in_log = committed.find_map(|node| Some(EntryId { term: node.log.term_at(index)?, index }));
+            return in_log.or_else(|| self.entries.applied_at(index));
         }
         let was_asked = |entry: &&EntryId| {
             let leader = self.checks.leaders.get(&entry.term).and_then(|leader| self.by_id(*leader));
@@ -166,7 +165,7 @@ impl World {
     }
 
     fn client_phrase(&self, submit: &Submit, with_reason: bool) -> Option<Phrase> {
-        let age_ms = self.now.run_ms.saturating_sub(self.followed.last_step_run_ms);
+        let age_ms = self.age_ms(self.followed.last_step_ms);
         if matches!(submit.told, Some(Told::Refused(_))) && age_ms >= REFUSAL_MS {
             return None;
         }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_shared::{
     ids::{Index, NodeId, Term},
-    wire::Role,
+    wire::{ClusterClock, Role},
 };
 
 use super::{fact::Time, status::Status};
@@ -82,7 +82,12 @@ impl Leadership {
     ) -> Option<Change> {
         if let Some((id, term)) = self.last {
             for status in live.filter(|s| s.role() == Role::Follower && (s.leader, s.term) == (id.0, term.0)) {
-                self.record_contact(status.id(), status.at_ms.saturating_sub(status.heard_ms));
+                // An age in the cluster's time gives a wall time only if the clock has run at normal speed since then.
+                let heard_at_ms = status.at_ms.saturating_sub(status.heard_ms);
+                let clock = status.clock.unwrap_or_default();
+                if clock.since_ms <= heard_at_ms && clock.speed_at(heard_at_ms) >= ClusterClock::NORMAL_SPEED {
+                    self.record_contact(status.id(), heard_at_ms);
+                }
             }
         }
         let Some(leader) = leader else {

@@ -76,7 +76,11 @@ impl Tail {
     pub fn append(&mut self, index: Index, term: Term) {
         self.cut(index);
         self.push((index, index, term));
-        let oldest = Index(index.0.saturating_sub(CELLS_MAX - 1));
+        self.compact(Index(index.0.saturating_sub(CELLS_MAX - 1)));
+    }
+
+    /// Removes the entries before this index.
+    pub(super) fn compact(&mut self, oldest: Index) {
         self.0.retain_mut(|(first, last, _)| {
             *first = (*first).max(oldest);
             first <= last

@@ -85,7 +85,7 @@ pub struct Asked {
     pub request: Arc<Observation>,
     /// The voters without an answer, each with the known fault on its link.
     pub silent: BTreeMap<NodeId, Option<String>>,
-    until_run_ms: u64,
+    until_cluster_ms: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -100,9 +100,9 @@ impl Losses {
     }
 
     /// A candidate asked these voters, which have not answered yet.
-    pub fn asked(&mut self, request: &Arc<Observation>, silent: BTreeMap<NodeId, Option<String>>, run_ms: u64) {
-        let until_run_ms = run_ms.saturating_add(ANSWER_TIMEOUT_MS);
-        push(&mut self.asked, Asked { request: Arc::clone(request), silent, until_run_ms });
+    pub fn asked(&mut self, request: &Arc<Observation>, silent: BTreeMap<NodeId, Option<String>>, cluster_ms: u64) {
+        let until_cluster_ms = cluster_ms.saturating_add(ANSWER_TIMEOUT_MS);
+        push(&mut self.asked, Asked { request: Arc::clone(request), silent, until_cluster_ms });
     }
 
     /// A voter answered, perhaps when its request was already taken for lost.
@@ -119,8 +119,8 @@ impl Losses {
     }
 
     /// The next request that has waited too long.
-    pub fn expired(&mut self, run_ms: u64) -> Option<Asked> {
-        self.asked.pop_front_if(|asked| asked.until_run_ms <= run_ms)
+    pub fn expired(&mut self, cluster_ms: u64) -> Option<Asked> {
+        self.asked.pop_front_if(|asked| asked.until_cluster_ms <= cluster_ms)
     }
 
     pub fn request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {

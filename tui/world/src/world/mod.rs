@@ -1,8 +1,9 @@
 //! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
 //! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
-mod caption;
+pub mod caption;
 pub mod checks;
+pub mod clock;
 pub mod depth;
 pub mod entries;
 pub mod event_text;
@@ -16,6 +17,7 @@ pub mod hidden;
 pub mod jobs;
 pub mod journal;
 pub mod leadership;
+mod log_news;
 pub mod log_tail;
 pub mod lost;
 pub mod node;
@@ -49,6 +51,7 @@ use raftdeck_types::{JobState, ordered::Collect as _};
 
 use self::{
     checks::Checks,
+    clock::Clock,
     depth::Depth,
     entries::Entries,
     event_text::Event,
@@ -60,6 +63,7 @@ use self::{
     groups::GroupLeaders,
     journal::Journal,
     leadership::{Change, Leadership},
+    log_news::LogNews,
     lost::{Losses, on_the_way},
     node::{Conn, Node},
     outage::{Cause, Outages},
@@ -81,6 +85,7 @@ const TRACK_EVERY_MS: u64 = 200;
 #[derive(Clone, Debug, Default)]
 pub struct World {
     pub now: Time,
+    pub clock: Clock,
     /// Empty until the first status arrives.
     pub cluster_id: String,
     pub nodes: Vec<Node>,
@@ -97,6 +102,7 @@ pub struct World {
     pub traffic: Traffic,
     pub entries: Entries,
     pub followed: Followed,
+    log_news: LogNews,
     pub losses: Losses,
     pub outages: Outages,
     pub journal: Arc<Journal>,
@@ -254,7 +260,7 @@ impl World {
         if now.run_ms >= self.now.run_ms {
             self.now = now;
         }
-        while let Some(asked) = self.losses.expired(self.now.run_ms) {
+        while let Some(asked) = self.losses.expired(self.cluster_ms()) {
             for (to, fault) in asked.silent {
                 if let Some(why) = fault.or_else(|| self.silence(to)) {
                     self.losses.request(Arc::clone(&asked.request), to, why);
@@ -444,6 +450,7 @@ impl World {
     fn accept_status(&mut self, slot: Slot, due: Option<(Arc<Status>, Time)>) {
         let Some((mut status, came)) = due else { return };
         self.checks.status(&status);
+        self.clock.learn(status.clock.unwrap_or_default());
         self.name_entries(&status);
         let node = &mut self.nodes[slot.0];
         self.losses.counted(node.last_status(), &status);
@@ -470,6 +477,7 @@ impl World {
             return;
         }
         self.checks.status(status);
+        self.clock.learn(status.clock.unwrap_or_default());
         let before = node.status.replace((Arc::clone(status), self.now));
         node.follow_log(Index(before.as_ref().map_or(0, |(before, _)| before.commit)));
         let rebooted = before.as_ref().is_some_and(|(before, _)| before.boot_id != status.boot_id);
@@ -554,12 +562,16 @@ impl World {
                     self.followed.appeared(job);
                 }
             }
+            Some(What::NodeStarted(_)) => self.traffic.forget(id, o.at_ms),
             Some(What::Discarded(old)) => self.follow_discarded(slot, Index(old.from)),
             Some(What::FaultStarted(started)) => {
                 let cause = self.cause_of(id, started);
                 self.outages.fault(o.at_ms, cause);
             }
             _ => {}
+        }
+        if self.traffic.is_slow() {
+            self.log_news.add(o);
         }
         self.timeline.observed(o);
         self.events.insert(Stamp::of(o), Event::of(o, by_leader));
@@ -577,7 +589,7 @@ impl World {
         let status = |id| self.by_id(id).and_then(Node::last_status);
         let silent = voters.into_iter().filter(|voter| *voter != candidate);
         let silent = silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect_map();
-        self.losses.asked(request, silent, self.now.run_ms);
+        self.losses.asked(request, silent, self.cluster_ms());
     }
 
     /// Updates the status of a node by its observation, so that tables and logs are as new as the events.
@@ -591,7 +603,7 @@ impl World {
             if !is_known && !node.reborn {
                 let committed = Index(status.commit);
                 Arc::make_mut(status).observe(o, leader.as_deref());
-                if matches!(o.what, Some(What::Appended(_) | What::Discarded(_))) {
+                if matches!(o.what, Some(What::Appended(_) | What::Discarded(_) | What::SnapshotInstalled(_))) {
                     node.follow_log(committed);
                 }
             }
@@ -615,6 +627,7 @@ impl World {
         let statuses = self.nodes.iter().filter_map(Node::live_status);
         if let Some(Change { leader, term, without_ms, elected_at_ms }) = self.leadership.update(leader, statuses, now)
         {
+            let without_ms = self.clock.span_ms(elected_at_ms.saturating_sub(without_ms), elected_at_ms);
             let gap = span_ms(without_ms);
             self.events.announce(term);
             self.outages.leader_changed(term, without_ms, elected_at_ms);

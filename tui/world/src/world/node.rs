@@ -96,6 +96,7 @@ impl Node {
     pub(super) fn follow_log(&mut self, committed: Index) {
         if let Some((status, _)) = &self.status {
             self.log.follow(&status.tail, Index(status.last), committed);
+            self.log.compact(Index(status.first));
         }
     }
 

@@ -88,6 +88,7 @@ impl Status {
             NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
         (of.voted_for, of.durable, of.applied, of.heard_ms, of.election_timeout_ms) = Default::default();
         (of.membership, of.queues, of.other_queues, of.commit_latency) = Default::default();
+        of.first = 0;
         of.entries.clear();
         of.peers.iter_mut().for_each(|peer| peer.match_index = 0);
         Status { message: of, tail: Tail::default() }
@@ -214,6 +215,13 @@ impl Status {
                 message.last = old.from.saturating_sub(1);
                 tail.cut(Index(old.from));
             }
+            Some(What::SnapshotInstalled(snapshot)) => {
+                // Later entries stay only if the log had the last one of the snapshot. The next status tells.
+                message.first = snapshot.index.saturating_add(1);
+                message.last = snapshot.index;
+                message.commit = snapshot.index;
+                *tail = Tail::default();
+            }
             Some(What::FaultStarted(fault)) if message.faults.len() < LIST_MAX => {
                 message.faults.retain(|known| known.id != fault.id);
                 message.faults.push((**fault).clone());
@@ -240,8 +248,19 @@ impl Status {
     pub fn with_observed(&self, newer: &Status) -> Status {
         let NodeStatus { observation_seq, role, term, voted_for, leader, last, commit, .. } = newer.message;
         let faults = newer.message.faults.clone();
-        let message =
-            NodeStatus { observation_seq, role, term, voted_for, leader, last, commit, faults, ..self.message.clone() };
+        let first = self.first.max(newer.first);
+        let message = NodeStatus {
+            first,
+            observation_seq,
+            role,
+            term,
+            voted_for,
+            leader,
+            last,
+            commit,
+            faults,
+            ..self.message.clone()
+        };
         Status { message, tail: newer.tail.clone() }
     }
 }

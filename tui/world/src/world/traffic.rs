@@ -44,8 +44,28 @@ pub struct Flight {
     pub is_lost: bool,
 }
 
+impl Flight {
+    pub fn can_be_dropped(&self) -> bool {
+        !self.is_lost && self.progress < 1.0
+    }
+}
+
+/// Of the messages in one direction of a link, the one with the greatest weight is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    Heartbeat,
+    Arrived,
+    Travelling,
+    Election,
+    Vote,
+}
+
 impl Traffic {
     pub(super) fn add(&mut self, message: SentMessage) {
+        // A message that an operator has dropped is reported a second time.
+        if message.lost {
+            self.0.retain(|kept| *kept != SentMessage { lost: false, ..message });
+        }
         let place = self.0.partition_point(|kept| stamp(kept) <= stamp(&message));
         self.0.insert(place, message);
         if self.0.len() > KEPT_MAX {
@@ -53,13 +73,18 @@ impl Traffic {
         }
     }
 
+    /// A node has restarted, so the messages of its old connections never arrive.
+    pub(super) fn forget(&mut self, node: NodeId, started_ms: u64) {
+        self.0.retain(|message| message.at_ms >= started_ms || ![message.from, message.to].contains(&node.0));
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a message that is not routine moves or lingers.
-    pub fn is_moving(&self, now_ms: u64) -> bool {
-        self.0.iter().any(|message| is_eventful(message) && now_ms <= shown_until_ms(message))
+    /// Whether messages take long enough to be watched.
+    pub(super) fn is_slow(&self) -> bool {
+        self.0.iter().rfind(|message| !message.lost || is_slow(message)).is_some_and(is_slow)
     }
 }
 
@@ -85,12 +110,25 @@ pub fn is_eventful(message: &SentMessage) -> bool {
     is_slow(message) || is_of_election(message)
 }
 
-fn shown_until_ms(message: &SentMessage) -> u64 {
-    let linger_ms = if is_heartbeat(message) { HEARTBEAT_LINGER_MS } else { LINGER_MS };
-    message.at_ms.saturating_add(u64::from(message.delay_ms) + linger_ms)
+fn is_of_vote(message: &SentMessage) -> bool {
+    matches!(message.kind(), MessageKind::VoteRequest | MessageKind::Vote)
 }
 
 impl World {
+    fn is_travelling(&self, message: &SentMessage) -> bool {
+        self.age_ms(message.at_ms) < message.delay_ms.into()
+    }
+
+    fn travels_or_lingers(&self, message: &SentMessage) -> bool {
+        let linger_ms = if is_heartbeat(message) { HEARTBEAT_LINGER_MS } else { LINGER_MS };
+        self.age_ms(message.at_ms) <= u64::from(message.delay_ms) + linger_ms
+    }
+
+    /// Whether a message that is not routine moves or lingers.
+    pub fn has_eventful_traffic(&self) -> bool {
+        self.traffic.0.iter().any(|message| is_eventful(message) && self.travels_or_lingers(message))
+    }
+
     /// Whether a fault drops all messages from one node to another, as either of them reports it.
     pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         let faults = |id| {
@@ -103,27 +141,41 @@ impl World {
         stops_outgoing || faults(to).any(|own| fault::cut(own) == Some(from))
     }
 
-    /// Returns the wanted messages that are on their way now, or have just arrived. A link has room for one: the newest, and a
-    /// heartbeat only if there is no other.
+    /// Returns the wanted messages that are on their way now, or have just arrived. Each direction of a link has room for one.
     pub fn flights(&self, stretched: Option<Stretched>, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
-        let now_ms = self.now.unix_ms;
         let stretch = |message: &SentMessage| stretched.filter(|stretched| stamp(message) >= stretched.first);
+        let mut shown = Vec::from_iter(
+            self.traffic.0.iter().filter(|message| self.travels_or_lingers(message) && is_wanted(message)),
+        );
+        // Several nodes may have asked for pre-votes. Once the vote has begun, that is what counts.
+        if let Some(term) = shown.iter().filter(|message| is_of_vote(message)).map(|message| message.term).max() {
+            shown.retain(|message| is_of_vote(message) || !is_of_election(message) || message.term > term);
+        }
         let rank = |message: &SentMessage| {
-            let is_travelling = now_ms < message.at_ms.saturating_add(message.delay_ms.into());
-            let is_vote_on_its_way = is_travelling && is_of_election(message);
-            (stretch(message).is_some(), !is_heartbeat(message), is_vote_on_its_way, stamp(message))
+            let weight = match message.kind() {
+                _ if is_heartbeat(message) => Weight::Heartbeat,
+                _ if !self.is_travelling(message) => Weight::Arrived,
+                MessageKind::Vote => Weight::Vote,
+                _ if is_of_election(message) => Weight::Election,
+                _ => Weight::Travelling,
+            };
+            (stretch(message).is_some(), weight, stamp(message))
         };
-        let mut by_link: BTreeMap<(u64, u64), &SentMessage> = BTreeMap::new();
-        for message in self.traffic.0.iter().filter(|message| now_ms <= shown_until_ms(message) && is_wanted(message)) {
-            let link = (message.from.min(message.to), message.from.max(message.to));
-            let chosen = by_link.entry(link).or_insert(message);
+        let mut lanes: BTreeMap<(u64, u64), &SentMessage> = BTreeMap::new();
+        for message in shown {
+            let chosen = lanes.entry((message.from, message.to)).or_insert(message);
             if rank(message) > rank(chosen) {
                 *chosen = message;
             }
         }
+        // A heartbeat, or a message that has arrived, also gives way to one in the other direction.
+        let gives_way = |message: &SentMessage| {
+            let is_minor = is_heartbeat(message) || !self.is_travelling(message);
+            is_minor && lanes.get(&(message.to, message.from)).is_some_and(|other| rank(other) > rank(message))
+        };
         let flight = |message: &SentMessage| {
             let progress = match stretch(message) {
-                _ if is_slow(message) => now_ms.saturating_sub(message.at_ms) as f32 / message.delay_ms as f32,
+                _ if is_slow(message) => self.age_ms(message.at_ms) as f32 / message.delay_ms as f32,
                 Some(stretched) => stretched.progress,
                 None => 1.0,
             };
@@ -135,14 +187,6 @@ impl World {
             let progress = progress.min(if is_lost { CUT_AT } else { 1.0 });
             (!is_over).then_some(Flight { message: *message, progress, is_lost })
         };
-        let mut flights = Vec::from_iter(by_link.into_values().filter_map(flight));
-        // Several nodes may have asked for pre-votes. Once the vote has begun, that is what counts.
-        let is_of_vote =
-            |flight: &Flight| matches!(flight.message.kind(), MessageKind::VoteRequest | MessageKind::Vote);
-        if let Some(term) = flights.iter().filter(|flight| is_of_vote(flight)).map(|flight| flight.message.term).max() {
-            flights
-                .retain(|flight| is_of_vote(flight) || !is_of_election(&flight.message) || flight.message.term > term);
-        }
-        flights
+        lanes.values().copied().filter(|message| !gives_way(message)).filter_map(flight).collect()
     }
 }

@@ -1,0 +1,89 @@
+//! How the time of a cluster in slow motion has run. Facts have wall times, and this turns those into the cluster's.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use raftdeck_shared::wire::ClusterClock;
+
+use super::World;
+
+/// Enough for a change in each second that the history keeps.
+const SETTINGS_MAX: usize = 1024;
+
+/// The settings of the clock, oldest first. Without any, the cluster's time is the wall time.
+#[derive(Clone, Debug, Default)]
+pub struct Clock(Arc<VecDeque<ClusterClock>>);
+
+impl Clock {
+    pub fn newest(&self) -> ClusterClock {
+        self.0.back().copied().unwrap_or_default()
+    }
+
+    pub fn learn(&mut self, setting: ClusterClock) {
+        if !setting.supersedes(&self.newest()) {
+            return;
+        }
+        let settings = Arc::make_mut(&mut self.0);
+        settings.pop_back_if(|renewed| renewed.since_ms == setting.since_ms);
+        settings.push_back(setting);
+        if settings.len() > SETTINGS_MAX {
+            settings.pop_front();
+        }
+    }
+
+    /// The number of settings that were made up to a wall time.
+    fn made_until(&self, wall_ms: u64) -> usize {
+        self.0.partition_point(|setting| setting.since_ms <= wall_ms)
+    }
+
+    pub fn time_at(&self, wall_ms: u64) -> u64 {
+        let Some(first) = self.0.front() else { return wall_ms };
+        match self.made_until(wall_ms).checked_sub(1) {
+            Some(place) => self.0[place].time_at(wall_ms),
+            None => first.time_ms.saturating_sub(first.since_ms - wall_ms),
+        }
+    }
+
+    /// How much of the cluster's time has passed between two wall times.
+    pub fn span_ms(&self, from_ms: u64, until_ms: u64) -> u64 {
+        self.time_at(until_ms).saturating_sub(self.time_at(from_ms))
+    }
+
+    /// For how much longer time stands at a wall time.
+    pub(crate) fn standstill_left_ms(&self, wall_ms: u64) -> u64 {
+        let next = self.made_until(wall_ms);
+        match next.checked_sub(1).map(|place| self.0[place]) {
+            Some(setting) if setting.speed_at(wall_ms) == 0 => {
+                self.0.get(next).map_or(u64::MAX, |next| next.since_ms).min(setting.until_ms) - wall_ms
+            }
+            _ => 0,
+        }
+    }
+}
+
+impl World {
+    pub fn cluster_ms(&self) -> u64 {
+        self.clock.time_at(self.now.unix_ms)
+    }
+
+    /// How much of the cluster's time has passed since a wall time.
+    pub fn age_ms(&self, wall_ms: u64) -> u64 {
+        self.clock.span_ms(wall_ms, self.now.unix_ms)
+    }
+
+    /// Whether all nodes that report to this console let it set the clock.
+    pub fn has_clock(&self) -> bool {
+        let was_offered = self.nodes.iter().any(|node| node.last_status().is_some_and(|status| status.clock.is_some()));
+        was_offered && self.live_statuses().all(|status| status.clock.is_some())
+    }
+
+    /// The speed of the cluster's time in percent, by the newest setting.
+    pub fn speed_percent(&self) -> u32 {
+        self.clock.newest().speed_at(self.now.unix_ms)
+    }
+
+    /// Whether all nodes that report to this console have the newest setting.
+    pub fn is_clock_confirmed(&self) -> bool {
+        let since_ms = self.clock.newest().since_ms;
+        self.live_statuses().all(|status| status.clock.is_some_and(|own| own.since_ms == since_ms))
+    }
+}
