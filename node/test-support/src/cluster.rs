@@ -177,7 +177,7 @@ impl Cluster {
         cluster.created_with(&options)
     }
 
-    /// Starts nodes in slow motion, with faults enabled.
+    /// Starts nodes in slow motion, with faults enabled and without workers, as the demo does.
     pub fn slow_motion(nodes: usize) -> Cluster {
         Cluster::empty().created_with_timing(&format!("--slow --enable-faults --nodes {nodes}"), Timing::slow_motion())
     }
@@ -193,6 +193,9 @@ impl Cluster {
         let mut up = self.command(&words);
         for (name, ms) in timing_settings(timing) {
             up.env(format!("RAFTDECK_TIMING_{}", name.to_uppercase()), ms.to_string());
+        }
+        if timing.is_slow_motion() {
+            up.env("RAFTDECK_EXECUTOR_CONCURRENCY", "0");
         }
         let output = CallOutput::of(&up.output().unwrap());
         assert_eq!(output.code, 0, "{line}: {output:?}");

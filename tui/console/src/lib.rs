@@ -49,7 +49,7 @@ use crate::{
         terminal::Screen,
     },
     model::{Model, lesson::LessonState, msg::Msg},
-    update::{playback, update},
+    update::{clock, playback, update},
     world::fact::Fact,
 };
 
@@ -78,6 +78,7 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     let (sender, inbox) = sender();
     let mut model = model(Some(target), console_args, sender.clock.now());
     model.lesson = Some(Box::new(LessonState::new(&lesson)));
+    model.is_throwaway = lesson.is_slow_motion();
     let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Silent, ..target.clone() };
     let (_interrupt, orders) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());
@@ -204,9 +205,12 @@ async fn open(
         console_args,
     };
     let ended = console.run().await;
-    let EventLoop { model, screen, rpc, inbox, .. } = console;
+    let EventLoop { mut model, screen, rpc, inbox, .. } = console;
     drop(screen);
     stuck.abort();
+    if let (Some(rpc), Some(setting)) = (&rpc, clock::release(&mut model)) {
+        let _ = rpc.set_clock(setting).await; // Otherwise time runs again when the last setting expires.
+    }
     ending::finish(model, inbox, ended.as_ref().copied().unwrap_or(End::Forced)).await;
     if let Some(rpc) = rpc {
         rpc.close().await;

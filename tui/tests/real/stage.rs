@@ -1,4 +1,6 @@
 //! The demonstrations of the guide to faults: by keys alone, on real nodes in slow motion, in a terminal of 80x24.
+//!
+//! Time stands whenever a key acts on the cluster, and advances only in steps, so no key races a timer.
 
 use std::fs;
 
@@ -6,6 +8,7 @@ use raftdeck_test_support::{
     cluster::Cluster,
     wait::{block_for, wanted},
 };
+use rustix::process::{Signal, kill_process};
 
 use super::terminal::{TIMEOUT, Terminal, console};
 
@@ -23,9 +26,14 @@ impl Stage {
     fn open(name: &str, nodes: usize) -> Option<Stage> {
         let terminal = Terminal::open(name, (80, 24))?;
         let cluster = Cluster::slow_motion(nodes);
-        terminal.run(&console(&cluster, ""));
+        // The nodes that the console restarts have no workers either.
+        terminal.run(&format!("export RAFTDECK_EXECUTOR_CONCURRENCY=0; {}", console(&cluster, "")));
         let stage = Stage { terminal, cluster };
-        stage.until("all followers", |screen| nodes_with(screen, "follower").len() == nodes - 1);
+        stage.shows("] step");
+        stage.terminal.keys(&["p", "+"]);
+        stage.step_until("all followers, with the first entries committed", |screen| {
+            nodes_with(screen, "follower").len() == nodes - 1 && screen.matches("members]").count() >= nodes
+        });
         Some(stage)
     }
 
@@ -40,11 +48,30 @@ impl Stage {
         self.until(text, |screen| screen.contains(text))
     }
 
-    /// Waits for a leader, and returns it with a follower.
+    /// Steps the clock until a screen fits, and returns that screen when time stands again.
+    #[track_caller]
+    fn step_until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
+        let found = self.until(what, |screen| {
+            let fits = condition(screen);
+            if !fits && screen.contains("STOPPED") {
+                self.terminal.keys(&["]"]);
+            }
+            fits
+        });
+        self.shows("STOPPED");
+        found
+    }
+
+    #[track_caller]
+    fn step_to(&self, text: &str) -> String {
+        self.step_until(text, |screen| screen.contains(text))
+    }
+
+    /// Steps on to a leader, and returns it with a follower.
     #[track_caller]
     fn leader_and_follower(&self) -> (String, String) {
         let has_both = |screen: &str| ["LEADER", "follower"].iter().all(|role| !nodes_with(screen, role).is_empty());
-        let screen = self.until("a leader", has_both);
+        let screen = self.step_until("a leader", has_both);
         (nodes_with(&screen, "LEADER").remove(0), nodes_with(&screen, "follower").remove(0))
     }
 
@@ -74,6 +101,12 @@ impl Stage {
         self.shows(&format!("{node} down"));
     }
 
+    #[track_caller]
+    fn restart(&self, node: &str) {
+        self.on(node, "r");
+        self.shows(&format!("{node} follower"));
+    }
+
     fn submit_to(&self, node: &str) {
         self.on(node, "s");
         self.terminal.keys(&["Enter"]);
@@ -86,13 +119,18 @@ fn the_leader_dies() {
     let (old, _) = stage.leader_and_follower();
     stage.kill(&old);
     let (new, _) = stage.leader_and_follower();
-    stage.until("the votes", |screen| screen.matches(&format!("voted for {new}")).count() >= 2);
+    stage.step_until("the votes", |screen| screen.matches(&format!("voted for {new}")).count() >= 2);
+    // The replay skips the standstills and is short, so it is paused at once to be seen.
+    stage.terminal.keys(&["E", "p"]);
+    let beginning = stage.shows("‖ PAST");
+    assert!(!beginning.contains(&format!("{new} LEADER")), "{beginning}");
+    stage.terminal.keys(&["p"]);
+    stage.until("the end of the replay", |screen| {
+        screen.contains("‖ PAST") && screen.contains(&format!("{new} wins T"))
+    });
+    stage.terminal.keys(&["L"]);
     stage.submit_to(&new);
-    stage.shows("committed, on 4 of 5. Client was told: accepted");
-    stage.terminal.keys(&["E"]);
-    stage.shows("PAST slowly");
-    let end = stage.shows("‖ PAST");
-    assert!(end.contains(&format!("{new} wins T")), "{end}");
+    stage.step_to("committed, on 4 of 5. Client was told: accepted");
 }
 
 #[test]
@@ -105,9 +143,10 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
     stage.confirm();
     stage.shows(&format!("{old} STALE"));
     stage.submit_to(&old);
-    stage.shows("on 2 of 5, will be overwritten. Client was told: unknown");
+    stage.shows("stored on 1 of 5, not committed");
+    stage.step_to("on 2 of 5, will be overwritten. Client was told: unknown");
     stage.terminal.keys(&["H"]);
-    stage.shows("overwritten, never committed. Client was told: unknown");
+    stage.step_to("overwritten, never committed. Client was told: unknown");
 }
 
 #[test]
@@ -118,12 +157,12 @@ fn the_quorum_is_lost_and_returns() {
     let (_, last) = stage.leader_and_follower();
     stage.kill(&old);
     stage.shows("quorum LOST");
-    stage.shows(&format!("{last} asks for pre-votes in vain"));
+    stage.step_to(&format!("{last} asks for pre-votes in vain"));
     stage.submit_to(&last);
-    stage.shows("Client was told: refused");
-    stage.on(&old, "r");
+    stage.step_to("Client was told: refused");
+    stage.restart(&old);
     stage.submit_to(&stage.leader_and_follower().0);
-    stage.shows("committed, on 2 of 3. Client was told: accepted");
+    stage.step_to("committed, on 2 of 3. Client was told: accepted");
 }
 
 #[test]
@@ -133,14 +172,15 @@ fn a_node_with_a_stale_log_is_refused_votes() {
     stage.kill(&stale);
     let (_, current) = stage.leader_and_follower();
     stage.submit_to(&old);
-    stage.shows("committed, on 2 of 3");
+    stage.step_to("committed, on 2 of 3");
     stage.kill(&old);
     // While the other node cannot send, it cannot win before the stale one has asked.
     stage.on(&current, "X");
     stage.terminal.keys(&["Enter"]);
     stage.confirm();
-    stage.on(&stale, "r");
-    stage.shows(&format!("{current} refuses to vote for {stale}: the log of {stale} is behind its own"));
+    stage.shows("one-way cut");
+    stage.restart(&stale);
+    stage.step_to(&format!("{current} refuses to vote for {stale}: the log of {stale} is behind its own"));
     stage.terminal.keys(&["H"]);
     assert_eq!(stage.leader_and_follower(), (current, stale));
 }
@@ -155,7 +195,13 @@ fn a_one_way_cut_deposes_the_leader() {
     stage.shows("cannot send");
     stage.shows(&format!("one-way cut {old} -> "));
     assert_ne!(stage.leader_and_follower().0, old);
-    stage.shows(&format!("{old} follower"));
+    stage.step_to(&format!("{old} follower"));
+
+    // The console dies while time stands. The next job needs the clock, which runs again by itself.
+    stage.terminal.keys(&["H"]);
+    stage.until("the end of the cut", |screen| !screen.contains("cannot send"));
+    kill_process(stage.terminal.child(), Signal::KILL).unwrap();
+    stage.cluster.run("submit echo alone");
 }
 
 #[test]

@@ -58,7 +58,8 @@ pub(crate) fn start(
     thread::spawn(move || {
         let (_running, _entered) = (running, runtime.enter()); // The clients of a lesson open connections.
         let player = Player::new(world);
-        let runner = Runner { player, lesson, sender, states: Vec::new(), begun: (0, 0), interrupted };
+        let runner =
+            Runner { player, lesson, sender, states: Vec::new(), begun: (0, 0), has_acted: false, interrupted };
         runner.run(&inbox);
     });
     (interrupt, orders)
@@ -85,6 +86,10 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
     Ok(())
 }
 
+fn is_page(line: &Line) -> bool {
+    matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Answer(..) | Part::Try(_))))
+}
+
 struct Runner {
     player: Player<Real>,
     lesson: Lesson,
@@ -93,12 +98,14 @@ struct Runner {
     states: Vec<State>,
     /// The step that runs, and its next line.
     begun: (usize, usize),
+    /// The step has run commands, so the cluster is no longer as the step began.
+    has_acted: bool,
     interrupted: Arc<AtomicBool>,
 }
 
 impl Runner {
     fn run(mut self, orders: &mpsc::Receiver<Order>) {
-        let setup = std::mem::take(&mut self.lesson.setup);
+        let setup = self.lesson.setup.clone();
         let mut done = setup.iter().try_for_each(|line| self.line(line));
         self.states.push(State::of(&mut self.player));
         done = done.and_then(|()| self.begin(0));
@@ -109,6 +116,7 @@ impl Runner {
             let Some(order) = self.next(orders) else { return };
             done = match order {
                 Order::Begin(step) => self.check(step).and_then(|()| self.begin(step)),
+                Order::Act if self.has_acted => self.act(),
                 Order::Act => self.check(self.begun.0).and_then(|()| self.act()),
                 Order::Restart(step) => self.restore(step).and_then(|()| self.begin(step)),
             };
@@ -133,11 +141,10 @@ impl Runner {
         let is_text = |line: &Line| matches!(line.command, None | Some(Statement::Lesson(_) | Statement::Let(..)));
         let texts = lines.iter().take_while(|line| is_text(line)).count();
         self.begun = (step, texts);
+        self.has_acted = false;
         lines[..texts].to_vec().iter().try_for_each(|line| self.line(line))?;
         let lines = &self.lesson.steps[step].lines;
-        let is_read =
-            |line: &Line| matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Try(_))));
-        match (texts < lines.len(), lines[..texts].iter().any(is_read)) {
+        match (texts < lines.len(), lines[..texts].iter().any(is_page)) {
             (true, true) => self.send(News::Ready),
             (true, false) => return self.act(), // There is nothing to read before.
             (false, _) => self.end(step),
@@ -152,10 +159,22 @@ impl Runner {
         self.send(News::Ended);
     }
 
+    /// Runs the rest of the step. In slow motion it waits for the reader after each text, because time stands meanwhile.
     fn act(&mut self) -> Result<(), String> {
         let (step, next) = self.begun;
         let lines = self.lesson.steps[step].lines[next..].to_vec();
-        lines.iter().try_for_each(|line| self.line(line))?;
+        self.has_acted = true;
+        let mut has_page = false;
+        for (offset, line) in lines.iter().enumerate() {
+            let action = line.command.as_ref().and_then(Statement::action);
+            if has_page && action.is_some_and(|action| action != ActionKind::Comment) && self.lesson.is_slow_motion() {
+                self.begun = (step, next + offset);
+                self.send(News::Ready);
+                return Ok(());
+            }
+            has_page |= is_page(line);
+            self.line(line)?;
+        }
         self.end(step);
         Ok(())
     }

@@ -5,14 +5,21 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join3;
+use futures_util::future::{join_all, join3};
 use raftdeck_control::{
     caller::Caller,
     cluster::Target,
     launch::{ClusterDirectory, Log},
 };
-use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, task, wire::ProcessLogRequest};
+use raftdeck_shared::{
+    client::{Channel, admin},
+    cluster::NodeEntry,
+    ids::NodeId,
+    task,
+    wire::{ClusterClock, ProcessLogRequest},
+};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
+use tonic::Code;
 
 use super::{
     journal, key_summaries,
@@ -36,10 +43,19 @@ use crate::{
 /// At most this much of the end of a log is read.
 const LOG_BYTES_MAX: u64 = 256 << 10;
 
+/// A node that takes longer for a setting of the clock gets its renewal.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The channel to a node, and the task that watches it.
+struct Connection {
+    channel: Channel,
+    task: AbortHandle,
+}
+
 #[derive(Clone)]
 pub(crate) struct Rpc {
-    /// The tasks, by slot.
-    connections: Arc<Mutex<Vec<AbortHandle>>>,
+    /// By slot.
+    connections: Arc<Mutex<Vec<Connection>>>,
     reader: Reader,
     runner: Runner,
     sender: EventSender,
@@ -69,7 +85,7 @@ impl Rpc {
 
     /// Ends the streams and the commands.
     pub(crate) async fn close(&self) {
-        self.connections.lock().expect("no holder panics").iter().for_each(AbortHandle::abort);
+        self.connections.lock().expect("no holder panics").iter().for_each(|connection| connection.task.abort());
         self.runner.stop_all().await;
     }
 
@@ -80,13 +96,13 @@ impl Rpc {
         let connected = Arc::default();
         let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
         let has_tls = self.reader.target.has_tls();
-        let stream = streams::watch_and_notify(slot, channel, has_tls, self.sender.clone(), connected);
-        let watch = task::spawn(join3(stream, keys, journal)).abort_handle();
+        let stream = streams::watch_and_notify(slot, channel.clone(), has_tls, self.sender.clone(), connected);
+        let connection = Connection { channel, task: task::spawn(join3(stream, keys, journal)).abort_handle() };
         let mut connections = self.connections.lock().expect("no holder panics");
         match connections.get_mut(slot.0) {
-            Some(before) => std::mem::replace(before, watch).abort(),
+            Some(before) => std::mem::replace(before, connection).task.abort(),
             // Slots are assigned in order.
-            None => connections.push(watch),
+            None => connections.push(connection),
         }
     }
 
@@ -114,6 +130,19 @@ impl Rpc {
                 }
             }
             Effect::Reach { slot, api } => self.reach(slot, &api),
+            Effect::SetClock(setting) => {
+                task::spawn(async move {
+                    if let Err(why) = rpc.set_clock(setting).await {
+                        rpc.send(Body::ClockRefused(why)).await;
+                    }
+                });
+            }
+            Effect::DropMessage { api, message } => self.answer(async move {
+                let dropped = rpc.reader.admin((&api, None), message, |mut admin, request| async move {
+                    admin.drop_message(request).await
+                });
+                Body::Notice(dropped.await.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
+            }),
             Effect::Bind { act, commands } => self.answer(self.runner.bind(act, commands)),
             Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),
             Effect::Stop(act) => self.runner.stop(act),
@@ -139,6 +168,19 @@ impl Rpc {
             Effect::ReadLog { slot, id, api } => {
                 self.answer(async move { Body::Log(slot, rpc.read_log(id, &api).await) });
             }
+        }
+    }
+
+    /// Fails if a node refuses the setting. One that is down gets it from its peers when it starts.
+    pub(crate) async fn set_clock(&self, setting: ClusterClock) -> Result<(), String> {
+        let channels = Vec::from_iter(
+            self.connections.lock().expect("no holder panics").iter().map(|connection| connection.channel.clone()),
+        );
+        let set = |channel| async move { timeout(CLOCK_TIMEOUT, admin(channel).set_clock(setting)).await.ok()?.err() };
+        let mut errors = join_all(channels.into_iter().map(set)).await.into_iter().flatten();
+        match errors.find(|error| matches!(error.code(), Code::InvalidArgument | Code::PermissionDenied)) {
+            Some(refusal) => Err(clean(refusal.message())),
+            None => Ok(()),
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
             }
             let left = match fault.left_ms {
                 NEVER => "when it is healed".into(),
-                left_ms => Value::Span(left_ms.saturating_sub(world.now.run_ms.saturating_sub(at.run_ms))),
+                left_ms => Value::Span(left_ms.saturating_sub(world.age_ms(at.unix_ms))),
             };
             rows.push(listed.row().field("heals in", left));
         }

@@ -54,6 +54,7 @@ pub(crate) enum Action {
     Picture,
     Matrix,
     NextMessage,
+    DropMessage,
     SlowReplay,
     /// Show the next time range in the graphs.
     Range,
@@ -107,7 +108,7 @@ impl Action {
         match self.verb_name() {
             // Only a declaration makes a verb read-only, so an unknown one counts as a change.
             Some(name) => verbs.named(name).is_none_or(Verb::changes_cluster),
-            None => self == Action::CloseTab,
+            None => matches!(self, Action::CloseTab | Action::DropMessage),
         }
     }
 }
@@ -358,7 +359,7 @@ const TABLE: &[Binding] = &[
     ),
     row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
     row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
-    row(ANY, "pause", &["p"], Action::Pause, "pause and play; the cluster keeps running, a simulation stops")
+    row(ANY, "pause", &["p"], Action::Pause, "pause and play: the screen, or the clock of a cluster in slow motion")
         .footer("pause"),
     row(ANY, "slow-replay", &["E"], Action::SlowReplay, "replay the last election or fault slowly, in the picture"),
     row(
@@ -371,11 +372,12 @@ const TABLE: &[Binding] = &[
     .footer("timeout"),
     row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),
     row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture"),
+    row(CLUSTER, "drop-message", &["d"], Action::DropMessage, "in slow motion: drop the opened message"),
     row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),
     row(ANY, "step-back", &[","], Action::Step(Direction::Back), "100 ms back"),
     row(ANY, "step-on", &["."], Action::Step(Direction::Forward), "100 ms forward"),
     row(ANY, "event-back", &["["], Action::Event(Direction::Back), "previous event"),
-    row(ANY, "event-on", &["]"], Action::Event(Direction::Forward), "next event"),
+    row(ANY, "event-on", &["]"], Action::Event(Direction::Forward), "next event; in slow motion, run the clock to it"),
     row(ANY, "jump-back", &["{"], Action::Jump(Direction::Back), "previous fault or election"),
     row(ANY, "jump-on", &["}"], Action::Jump(Direction::Forward), "next fault or election"),
     row(ANY, "slower", &["-"], Action::Slower, "play slower"),

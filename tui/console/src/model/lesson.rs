@@ -1,7 +1,8 @@
 //! A lesson beside the views: its pages, and how far its reader is. It has no cluster: the lesson's runner (`io::lesson`) runs the
 //! commands and sends what is to be read.
 //!
-//! The commands of a step run on while the reader reads. So each page keeps the moment that it is about, and the screen shows that
+//! In slow motion, the cluster's time stands while the reader reads. At normal speed and in the simulator, the commands of a step run
+//! on. So each page keeps the moment that it is about, and the screen shows that
 //! moment until the reader goes on; then time is played up to the next page.
 
 use std::collections::BTreeSet;
@@ -110,6 +111,8 @@ pub(crate) struct LessonState {
     acts: Option<(u64, u64)>,
     /// It was simulated to its end before the reader began.
     pub(crate) is_simulated: bool,
+    /// It runs on real nodes in slow motion, whose time stands while a page is read.
+    pub(crate) stops_time: bool,
     /// One of its pages points at the keys view.
     pub(crate) shows_keys: bool,
 }
@@ -133,6 +136,7 @@ impl LessonState {
             acts_since: None,
             acts: None,
             is_simulated: false,
+            stops_time: lesson.is_slow_motion(),
             shows_keys: lesson.steps.iter().flat_map(|step| &step.lines).any(|line| {
                 matches!(&line.command, Some(Statement::Lesson(Part::Look { view, .. })) if view == View::Keys.name())
             }),
@@ -141,7 +145,13 @@ impl LessonState {
 
     /// A lesson in the simulator, before [`LessonState::read`] has taken its lines.
     pub(crate) fn simulated(lesson: &Lesson) -> LessonState {
-        LessonState { is_simulated: true, phase: Phase::Ended, has_acted: true, ..LessonState::new(lesson) }
+        LessonState {
+            is_simulated: true,
+            stops_time: false,
+            phase: Phase::Ended,
+            has_acted: true,
+            ..LessonState::new(lesson)
+        }
     }
 
     /// Takes a line of a simulated lesson. Returns false if it is not for the reader, but for the cluster.
@@ -219,6 +229,16 @@ impl LessonState {
             let letters: Vec<String> = choices.iter().map(|(letter, _)| letter.to_string()).collect();
             keys.push((letters.join(" "), "guess"));
         }
+        if self.stops_time && self.turns {
+            keys.extend([
+                key("p", "stop or run"),
+                key("]", "step"),
+                key("- +", "speed"),
+                key("esc", "leave"),
+                key("?", "all keys"),
+            ]);
+            return keys;
+        }
         // `b` goes back, too, but on a question it is a guess.
         keys.push(key("backspace", "back"));
         let free = if self.is_simulated { "look around" } else { "try it yourself" };
@@ -257,8 +277,8 @@ impl LessonState {
             Part::Answer(letter, why) => Text::Answer(letter, why, None),
             Part::Try(text) => Text::Try(text),
         };
-        // As long as the step has not acted, it is about the present.
-        let at_ms = self.has_acted.then_some(now_ms);
+        // As long as the step has not acted, or time stands, it is about the present.
+        let at_ms = (self.has_acted && !self.stops_time).then_some(now_ms);
         let page = Page { step: self.step, text, look: self.look.clone(), at_ms, acts: self.acts, replays: false };
         self.pages.push(page);
     }

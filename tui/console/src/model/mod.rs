@@ -4,6 +4,7 @@
 //! The views draw `Model::shown`: the present or a moment of the past. Commands always apply to the present.
 
 pub(crate) mod bindings;
+pub(crate) mod clock;
 pub(crate) mod form;
 pub(crate) mod keymap;
 pub(crate) mod lesson;
@@ -35,6 +36,7 @@ use ratatui::layout::Rect;
 
 use self::{
     bindings::{Action, Place},
+    clock::ClockControl,
     form::Form,
     keymap::Keymap,
     lesson::LessonState,
@@ -241,6 +243,7 @@ pub(crate) struct Model {
     /// The moment of the past that is shown, if it is not the present.
     pub(crate) playback: Option<Playback>,
     pub(crate) source: Source,
+    pub(crate) clock: ClockControl,
     /// The lesson that is taken.
     pub(crate) lesson: Option<Box<LessonState>>,
 
@@ -402,7 +405,11 @@ impl Model {
             Some(FRAME)
         } else if live && self.is_picture_moving() {
             Some(PICTURE_FRAME)
-        } else if self.toast.is_some() || self.needs_data() || (live && self.live.changes_quickly()) {
+        } else if self.toast.is_some()
+            || self.is_clock_held()
+            || self.needs_data()
+            || (live && self.live.changes_quickly())
+        {
             Some(AGES)
         } else {
             (live && self.live.changes_slowly()).then_some(AGES_SLOWLY)

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
 use raftdeck_control::{commands::Command, submission::Step};
-use raftdeck_shared::{ids::NodeId, wire::JournalPage};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{ClusterClock, JournalPage, SentMessage},
+};
 
 use super::{
     lesson::{News, Order},
@@ -63,6 +66,8 @@ pub enum Body {
     Log(Slot, Result<Vec<String>, String>),
     /// Something that the console did itself has ended, with one line to show.
     Notice(Result<String, String>),
+    /// A node has refused a setting of the clock, for this reason.
+    ClockRefused(String),
     /// Time has passed. It comes at an interval of its own, however much else does.
     Tick,
     /// The runner of a lesson reports.
@@ -110,6 +115,13 @@ pub(crate) enum Effect {
     },
     /// Stop a command, or the read for a question.
     Stop(ActId),
+    /// Send this setting to every node.
+    SetClock(ClusterClock),
+    /// Make the node at this address drop a message. Answered with [`Body::Notice`].
+    DropMessage {
+        api: String,
+        message: SentMessage,
+    },
     /// Go on to the cluster of this name.
     Context(String),
     /// The reader of a lesson goes on.

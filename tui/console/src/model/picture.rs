@@ -27,14 +27,17 @@ impl Model {
 
     /// The message that the operator has opened, for as long as time stands still with it in the picture.
     pub(crate) fn opened_flight(&self) -> Option<Flight> {
-        let opened =
-            self.opened_message.filter(|_| self.view == View::Cluster && self.playback.is_some() && !self.playing())?;
+        let opened = self.opened_message?;
+        let stands_still = if self.playback.is_some() { !self.playing() } else { self.is_time_stopped() };
+        if self.view != View::Cluster || !stands_still {
+            return None;
+        }
         self.flights().into_iter().find(|flight| flight.message == opened)
     }
 
     /// Whether the live picture needs a steady flow of frames.
     pub(super) fn is_picture_moving(&self) -> bool {
-        let has_traffic = !self.last_frame.cards.is_empty() && self.live.traffic.is_moving(self.live.now.unix_ms);
+        let has_traffic = !self.last_frame.cards.is_empty() && self.live.has_eventful_traffic();
         self.view == View::Cluster && (self.is_stage() || has_traffic)
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of the whole console: messages and keys, screens, random sessions, and a gRPC server.
 
 mod bindings;
+mod clock;
 mod commands;
 mod consistency;
 mod display;

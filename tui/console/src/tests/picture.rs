@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_control::{cluster::diagnosis::Kind, scenario::library};
 use raftdeck_scenario::statement::Scenario;
-use raftdeck_shared::wire::{MessageKind, SentMessage, observation::What};
+use raftdeck_shared::{
+    ids::Index,
+    wire::{MessageKind, Role, SentMessage, VoteRefusal, observation::What},
+};
 use ratatui::{buffer::Buffer, layout::Rect};
 
 use super::{
@@ -81,6 +84,86 @@ fn each_drawn_message_was_sent_and_none_crosses_a_cut() {
             }
         }
         assert!(stopped > 20 && kinds.len() >= 8, "seed {seed}: {stopped} stopped, {kinds:?}");
+    }
+}
+
+#[test]
+fn each_counted_vote_is_drawn() {
+    let mut counted = 0;
+    for seed in 1..=6 {
+        // The timers of two voters end while the requests are on their way. Later, random timers make rival candidates.
+        let scenario = "cluster 5 slow\ndelay 400ms\ntimeout n1\nrun 900ms\ntimeout n2 n3\nrun 3s\ncrash n1\nrun 10s\n";
+        let mut console = staged(scenario, seed);
+        let votes =
+            Vec::from_iter(console.model.history.since(0).into_iter().filter_map(|record| match &record.fact {
+                Fact::Node(_, NodeMsg::Observed(o)) if let Some(What::VoteReceived(vote)) = o.what => {
+                    Some((o.at_ms, o.node, vote))
+                }
+                _ => None,
+            }));
+        for (at_ms, candidate, vote) in
+            votes.into_iter().filter(|(.., vote)| !vote.pre && vote.refusal() == VoteRefusal::None)
+        {
+            for before_ms in [350, 200, 50] {
+                playback::to(&mut console.model, at_ms - before_ms);
+                let is_drawn = drawn(&console.model, 80, 24).flights.iter().any(|flight| {
+                    (flight.message.kind(), flight.message.from, flight.message.to)
+                        == (MessageKind::Vote, vote.voter, candidate)
+                });
+                assert!(is_drawn, "seed {seed}, {vote:?}:\n{}", text(&console.model, 80, 24));
+            }
+            counted += 1;
+        }
+    }
+    assert!(counted >= 20, "{counted}");
+}
+
+#[test]
+fn each_drawn_log_is_that_of_its_node_and_a_snapshot_is_one_block() {
+    // n1 has an entry that is never committed, and gets a snapshot in its place.
+    let scenario = "cluster 3 slow-motion\nlead n1\nuntil equal\ncut n1\nsubmit n1\nuntil leader not n1\nsubmit {leader}\nrun 8s\n\
+        compact {leader}\nrun 2s\nheal\nuntil equal\nrun 2s\n";
+    for seed in 1..=3 {
+        let mut console = staged(scenario, seed);
+        let screen = text(&console.model, 80, 24);
+        assert_eq!(screen.matches("snapshot up to").count(), 2, "{screen}");
+        let statuses =
+            Vec::from_iter(console.model.history.since(0).into_iter().filter_map(|record| match &record.fact {
+                Fact::Node(slot, NodeMsg::Status(status)) => Some((record.at.run_ms, *slot, status.clone())),
+                _ => None,
+            }));
+        // Of the statuses of one moment, the last one is shown.
+        let statuses = BTreeMap::from_iter(statuses.into_iter().map(|(ms, slot, status)| ((ms, slot), status)));
+        for ((ms, slot), status) in statuses {
+            playback::to(&mut console.model, ms);
+            let log = &console.model.shown().nodes[slot.0].log;
+            let own =
+                (status.first..=status.last).map(|index| (Index(index), status.tail.term_at(Index(index)).unwrap()));
+            assert!(log.cells().eq(own), "seed {seed} at {ms}: {log:?} is drawn for {status:?}");
+        }
+    }
+}
+
+#[test]
+fn a_plain_failover_in_slow_motion_has_one_candidate() {
+    for nodes in [3, 5, 9] {
+        let failover = "until equal\nrun 2s\nlet old = {leader}\ncrash {old}\nuntil leader not {old}\nstart {old}\n";
+        let console = staged(&format!("cluster {nodes} slow-motion\nuntil a leader\n{}", failover.repeat(2)), 1);
+        for role in [Role::PreCandidate, Role::Candidate] {
+            let campaigns = console.model.live.events.rare().filter(|o| o.new_role() == Some(role)).count();
+            assert_eq!(campaigns, 3, "{nodes} nodes, {role:?}");
+        }
+    }
+}
+
+#[test]
+fn a_split_vote_and_a_missing_first_member_are_named() {
+    let split = "cluster 4 slow-motion\nlead n4\nuntil equal\ncrash n4\nrun 2800ms\ntimeout n1 n2\nrun 1500ms\n";
+    for (scenario, sentence) in
+        [(split, "Split vote: n1 has"), ("cluster 3 slow-motion\ncrash n3\nrun 8s\n", "It waits for n3.")]
+    {
+        let screen = text(&staged(scenario, 1).model, 80, 24);
+        assert!(screen.contains(sentence), "{screen}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs the action of a key, or one that was chosen by its name.
 
-use super::{commands, copy, groups, leaving, navigation, picture, playback, rows, targets};
+use super::{clock, commands, copy, groups, leaving, navigation, picture, playback, rows, targets};
 use crate::{
     history::simulation::Stop,
     lists,
@@ -129,6 +129,11 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             model.notify(Tone::Plain, format!("nodes sorted by {by}"));
         }
         Action::Reverse => model.order.reversed = !model.order.reversed,
+        Action::DropMessage => return clock::drop_message(model),
+        Action::Pause if model.keys_set_clock() => clock::toggle(model),
+        Action::Event(Direction::Forward) if model.keys_set_clock() => clock::step(model),
+        Action::Slower if model.keys_set_clock() => clock::change_speed(model, Direction::Back),
+        Action::Faster if model.keys_set_clock() => clock::change_speed(model, Direction::Forward),
         Action::Pause => playback::pause(model),
         Action::Live => playback::end(model),
         Action::Step(way) => playback::step(model, way),

@@ -101,7 +101,7 @@ fn needs_confirmation(model: &Model, command: &Command, cluster: &Cluster) -> bo
         command.verb.impact,
         Impact::Changes(ActionKind::Kill | ActionKind::Fault | ActionKind::Repair | ActionKind::Start)
     );
-    if model.is_throwaway && is_experiment {
+    if model.is_throwaway && (is_experiment || command.verb.name == lists::nodes::TIMEOUT.verb()) {
         return false;
     }
     match command.risk() {

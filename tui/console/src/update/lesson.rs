@@ -3,12 +3,13 @@
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_scenario::part::Part;
 
-use super::playback;
+use super::{clock, playback};
 use crate::{
     history::simulation::Stop,
     model::{
         Model,
         bindings::Direction,
+        clock::Mode,
         lesson::{News, Order, Phase, Text},
         msg::Effect,
         view::View,
@@ -21,6 +22,7 @@ use crate::{
 pub(crate) fn take(model: &mut Model, news: News) {
     let now_ms = model.now.run_ms;
     let is_replay = matches!(news, News::Part(Part::Replay));
+    follow_runner(model, &news);
     if let News::Acts(text, action) = &news {
         model.add_fact(Fact::Script { text: text.clone(), action: *action });
     }
@@ -41,6 +43,30 @@ pub(crate) fn take(model: &mut Model, news: News) {
     if is_replay && model.lesson.as_ref().is_some_and(|lesson| lesson.at.is_some_and(|at| at + 1 == lesson.pages.len()))
     {
         replay(model);
+    }
+}
+
+fn set_time(model: &mut Model, mode: Mode) {
+    if model.lesson.as_ref().is_some_and(|lesson| lesson.stops_time) {
+        clock::take_over(model, mode);
+    }
+}
+
+/// In slow motion, time runs while the runner has commands, and stands while it waits for the reader.
+fn follow_runner(model: &mut Model, news: &News) {
+    let before_ms = model.now.run_ms.saturating_sub(1);
+    let Some(lesson) = model.lesson.as_mut().filter(|lesson| lesson.stops_time) else { return };
+    match news {
+        News::Acts(..) if lesson.pages.is_empty() => set_time(model, Mode::Skipping),
+        News::Acts(..) if lesson.acts_since.is_none() => {
+            // The pages that were read are about the past from now on.
+            for page in &mut lesson.pages {
+                page.at_ms.get_or_insert(before_ms);
+            }
+            set_time(model, Mode::Running);
+        }
+        News::Ready | News::Ended | News::Wrong(_) if !lesson.is_free => set_time(model, Mode::Stopped),
+        _ => {}
     }
 }
 
@@ -74,6 +100,7 @@ pub(crate) fn show(model: &mut Model, at: usize) {
         model.cursor = first.unwrap_or(model.cursor);
     }
     go(model, at_ms);
+    set_time(model, Mode::Stopped);
     if replays {
         replay(model);
     }
@@ -147,7 +174,11 @@ pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
         Phase::Busy | Phase::Wrong(_) => {
             let waits = lesson.phase == Phase::Busy;
             lesson.turns = waits;
-            if waits && model.playback.is_some() && !model.playing() {
+            if waits && lesson.stops_time {
+                model.playback = None;
+                let is_stopped = model.is_time_stopped();
+                set_time(model, if is_stopped { Mode::Running } else { Mode::Skipping });
+            } else if waits && model.playback.is_some() && !model.playing() {
                 playback::pause(model); // Plays on, up to the present, until there is a page.
             }
             return Vec::new();
@@ -166,6 +197,9 @@ fn begin(model: &mut Model, order: Order) -> Vec<Effect> {
         lesson.at = lesson.pages.len().checked_sub(1);
     }
     model.playback = None;
+    if matches!(order, Order::Restart(_)) {
+        set_time(model, Mode::Skipping);
+    }
     vec![Effect::Lesson(order)]
 }
 
@@ -215,6 +249,7 @@ pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
             if !lesson.is_simulated {
                 model.playback = None;
             }
+            set_time(model, Mode::Running);
             Vec::new()
         }
         KeyCode::Esc if has_left_once => super::leaving::quit(model),

@@ -1,6 +1,7 @@
 //! Changes the model by one message, and returns the commands to run. It has no clock, no network and no terminal.
 
 pub(crate) mod actions;
+pub(crate) mod clock;
 pub(crate) mod command_line;
 pub(crate) mod commands;
 pub(crate) mod copy;
@@ -56,6 +57,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     effects.extend(followed.filter(is_left).map(Effect::Stop));
     if !is_news {
         rows::settle(model);
+        effects.extend(clock::follow(model));
         effects.extend(feeds::request(model));
     }
     if leaving::is_over(model) {
@@ -113,6 +115,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
         Body::Log(slot, read) => navigation::read(model, slot, read),
         Body::Lesson(news) => lesson::take(model, news),
         Body::Stretch(stretch) => playback::take(model, *stretch),
+        Body::ClockRefused(why) => clock::refused(model, &why),
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
         Body::Notice(Err(why)) => model.notify(Tone::Bad, why),
         Body::Output(act, bytes) => commands::output(model, act).into_iter().for_each(|output| output.add(&bytes)),

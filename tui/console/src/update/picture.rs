@@ -2,11 +2,12 @@
 
 use raftdeck_shared::wire::SentMessage;
 
-use super::{navigation, playback};
+use super::{clock, navigation, playback};
 use crate::{
     history::{facts::KEPT_MS, replay::Replay},
     model::{
         Model, Source,
+        clock::Mode,
         view::{Pane, View},
     },
     world::node::Node,
@@ -79,7 +80,11 @@ pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
 }
 
 pub(crate) fn open_message(model: &mut Model, message: SentMessage) {
-    playback::hold(model);
+    if model.keys_set_clock() {
+        clock::take_over(model, Mode::Stopped);
+    } else {
+        playback::hold(model);
+    }
     model.toast = None;
     model.opened_message = Some(message);
 }

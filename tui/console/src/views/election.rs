@@ -78,7 +78,7 @@ fn title(model: &Model, overview: &Overview, election: &Election, is_newest: boo
         first.push_span(skin.span(Tone::Good, format!("  {} won with {votes} votes", world.name(leader))));
     }
     if let (true, Some(lost)) = (is_newest, world.leadership.lost) {
-        let gap = span_ms(world.now.run_ms.saturating_sub(lost.run_ms));
+        let gap = span_ms(world.age_ms(lost.unix_ms));
         first.push_span(skin.span(Tone::Bad, format!("  no leader for {gap}")));
     }
     vec![first, skin.span(Tone::Dim, rule).into()]

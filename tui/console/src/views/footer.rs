@@ -64,6 +64,13 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         (_, Some(_)) => time(model),
         (_, None) => main_keys(model).filter_map(|row| Some((row.label(), word(model, row)?))).collect(),
     };
+    let has_lesson_keys = model.lesson.as_ref().is_some_and(|lesson| !lesson.is_free);
+    if model.keys_set_clock() && model.view == View::Cluster && model.is_stage() && !has_lesson_keys {
+        let pause = model.keys.label("pause");
+        keys.retain(|(label, _)| *label != pause);
+        let toggle = (pause, if model.is_time_stopped() { "run" } else { "stop" });
+        keys.splice(..0, [toggle, (model.keys.label("event-on"), "step")]);
+    }
     let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
     let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
         _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),

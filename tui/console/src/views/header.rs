@@ -8,6 +8,7 @@ use raftdeck_control::{
     },
     text::{span_ms, values},
 };
+use raftdeck_shared::wire::ClusterClock;
 use raftdeck_types::JobState;
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::{
     lists::problems,
-    model::{Model, Source, section::Tab, view::View},
+    model::{Model, Source, clock::Mode, section::Tab, view::View},
     style::{
         text::{count, fit, rate, span_us, width},
         theme::Tone,
@@ -102,8 +103,12 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
                 reaches,
             )
         }
+        // On the stage, a first election is how things begin.
+        None if overview.term.0 == 0 && model.is_stage() => {
+            (part(1, Tone::Plain, "no leader yet".into()), String::new())
+        }
         None => {
-            let lost = world.leadership.lost.map(|lost| span_ms(world.now.run_ms.saturating_sub(lost.run_ms)));
+            let lost = world.leadership.lost.map(|lost| span_ms(world.age_ms(lost.unix_ms)));
             let since = lost.map_or(String::new(), |since| format!(" for {since}"));
             (part(1, Tone::Bad, format!("NO LEADER{since}")), format!(" {}", overview.term))
         }
@@ -184,11 +189,19 @@ fn state(model: &Model) -> (Line<'static>, Line<'static>) {
         // A node that left the cluster may still run, and a frozen one still answers the console.
         let frozen = world.nodes.iter().filter_map(Node::live_status).filter(|status| is_frozen(status)).count();
         let (live, all) = (world.live().min(world.members()).saturating_sub(frozen), world.members());
+        let speed = match model.clock.speed_percent {
+            percent if percent == ClusterClock::NORMAL_SPEED || model.clock.mode == Mode::Following => String::new(),
+            percent => format!(" {}x", f64::from(percent) / f64::from(ClusterClock::NORMAL_SPEED)),
+        };
         let (tone, text) = match live {
             0 if world.refusal().is_some() => (Tone::Bad, format!("{} access refused", glyphs.waiting)),
             0 => (Tone::Bad, format!("{} no node answers", glyphs.waiting)),
-            _ if live == all => (Tone::Good, format!("{} LIVE", glyphs.live)),
-            _ => (Tone::Warn, format!("{} LIVE {live}/{all}", glyphs.live)),
+            _ if model.is_time_stopped() && world.is_clock_confirmed() => {
+                (Tone::You, format!("{} STOPPED{speed}", glyphs.paused))
+            }
+            _ if model.is_time_stopped() => (Tone::You, format!("{} stopping{speed}", glyphs.paused)),
+            _ if live == all => (Tone::Good, format!("{} LIVE{speed}", glyphs.live)),
+            _ => (Tone::Warn, format!("{} LIVE {live}/{all}{speed}", glyphs.live)),
         };
         // The time of the newest status: the screen is not drawn again until something changes.
         (tone, text, world.nodes.iter().filter(|n| n.live()).filter_map(Node::last_status).map(|s| s.at_ms).max())

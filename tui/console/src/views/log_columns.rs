@@ -61,6 +61,28 @@ pub(super) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     columns
 }
 
+/// Adds the pinned entries that the columns lack. The oldest of the other entries make room for them.
+pub(super) fn with_pinned(columns: Vec<Column>, pinned: &BTreeSet<Index>) -> Vec<Column> {
+    if pinned.iter().all(|index| columns.contains(&Column::Entry(*index))) {
+        return columns;
+    }
+    let mut entries = pinned.clone();
+    entries.extend(columns.iter().filter(|column| matches!(column, Column::Entry(_))).map(|column| column.index()));
+    loop {
+        let mut wanted: Vec<Column> = Vec::new();
+        for index in &entries {
+            let next = wanted.last().map(|before| before.index().next());
+            wanted.extend(next.filter(|next| next < index).map(Column::Fold));
+            wanted.push(Column::Entry(*index));
+        }
+        if wanted.len() <= columns.len() {
+            return wanted;
+        }
+        let Some(oldest) = entries.difference(pinned).next().copied() else { return columns };
+        entries.remove(&oldest);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,6 +108,15 @@ mod tests {
             let expected: Vec<u64> = (1840..=1844).chain([0]).chain(last - 9..=last).collect();
             assert_eq!(columns, expected);
         }
+    }
+
+    #[test]
+    fn later_entries_do_not_push_out_a_pinned_one() {
+        let columns = with_pinned(newest(40, 4), &[Index(3)].into());
+        assert_eq!(
+            columns,
+            [Column::Entry(Index(3)), Column::Fold(Index(4)), Column::Entry(Index(39)), Column::Entry(Index(40))]
+        );
     }
 
     #[test]

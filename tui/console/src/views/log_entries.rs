@@ -2,6 +2,7 @@
 //!
 //! `[7]` is committed, `(7)` is only stored, `!6!` differs from the leader's entry at that index, ` . ` is missing. The
 //! number is the term, and so is the colour. `...` stands for more of the same. An entry that no status has shown stays blank.
+//! The entries that a snapshot has replaced are one block.
 //!
 //! As many entries as there is room for have a name: `[7 job 12]`. Where the logs agree, only
 //! the first entry of each term has its colour. With fewer rows than nodes, equal logs share a row.
@@ -14,7 +15,7 @@ use raftdeck_types::ordered::{Collect as _, Order as _};
 use super::{
     canvas::{Canvas, Line, Span},
     in_group, is_lit,
-    log_columns::{Column, folded, newest},
+    log_columns::{Column, folded, newest, with_pinned},
     node_state::mark,
     nodes::listed,
 };
@@ -50,6 +51,9 @@ const UNNAMED_CELLS_MIN: usize = 40;
 
 /// Cells for the names of nodes that share a row.
 const SHARED_LABEL_CELLS: usize = 8;
+
+/// On the stage, so many of the newest jobs stay in view, however many other entries follow them.
+const PINNED_JOBS: usize = 3;
 
 /// Entries before the place where the logs part.
 const BEFORE: u64 = 1;
@@ -116,7 +120,9 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     for (at, row) in rows.iter().enumerate() {
         let mut line = Line::from(vec![label(model, overview, row, label_cells), Span::raw(" ")]);
         if let Some(status) = row.node.last_status() {
-            line.extend(columns.iter().flat_map(|field| {
+            let compacted = columns.partition_point(|field| field.column.index().0 < status.first);
+            line.extend(snapshot(model, status, &columns[..compacted]));
+            line.extend(columns[compacted..].iter().flat_map(|field| {
                 let mut entry = entry(model, row.node, status, leader, *field);
                 if is_settled(field.column.index()) {
                     entry = quieten(model, row.node, status, field.column, entry);
@@ -135,6 +141,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
             }
         }
     }
+}
+
+/// One block over the fields whose entries have left the log.
+fn snapshot(model: &Model, status: &Status, fields: &[Field]) -> Option<Span<'static>> {
+    let cells = fields.iter().map(|field| field.cells()).sum::<usize>().checked_sub(BRACKETS)?;
+    let long = format!("snapshot up to {}", status.first - 1);
+    let text = [&*long, "snapshot", "snap"].into_iter().find(|text| text.len() <= cells).unwrap_or("s");
+    Some(model.skin.span(Tone::Focus, format!("[{text:^cells$}] ")))
 }
 
 fn legend(model: &Model, pane_width: usize) -> String {
@@ -197,7 +211,8 @@ fn label(model: &Model, overview: &Overview, row: &Row<'_>, cells: usize) -> Spa
     model.skin.span(tone, format!("{cursor}{} {mark}", fit(&names, cells, false)))
 }
 
-/// Chooses the columns. Names get about half of the cells, and go to jobs that are in doubt first, then to the newest entries.
+/// Chooses the columns. Names get about half of the cells, and go to jobs that are in doubt first, on the stage then to
+/// other jobs, and then to the newest entries.
 fn columns(model: &Model, overview: &Overview, rows: &[Row<'_>], cells: usize) -> Vec<Field> {
     let world = model.shown();
     let terms = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term);
@@ -205,10 +220,15 @@ fn columns(model: &Model, overview: &Overview, rows: &[Row<'_>], cells: usize) -
     let name_cells = if cells > 100 { NAME_CELLS_WIDE } else { NAME_CELLS };
     let for_names = if world.entries.is_empty() { 0 } else { cells * 5 / 9 };
     let room = (cells - for_names).max(cells.min(UNNAMED_CELLS_MIN)) / (digits + BRACKETS);
-    let columns = match model.log_held {
+    let mut columns = match model.log_held {
         Some(held) => newest(held.0, room),
         None => following(world, overview, rows.iter().map(|row| row.node), room),
     };
+    if model.is_stage() && model.log_held.is_none() {
+        let is_in_a_log = |job: &EntryId| rows.iter().any(|row| row.node.log.term_at(job.index) == Some(job.term));
+        let jobs = world.entries.with_jobs().rev().filter(is_in_a_log).take(PINNED_JOBS);
+        columns = with_pinned(columns, &jobs.map(|job| job.index).collect_set());
+    }
     let names = cells.saturating_sub(columns.len() * (digits + BRACKETS)) / (name_cells + 1);
     let entries =
         |index: Index| rows.iter().filter_map(move |row| Some(EntryId { term: row.node.log.term_at(index)?, index }));
@@ -216,6 +236,9 @@ fn columns(model: &Model, overview: &Overview, rows: &[Row<'_>], cells: usize) -
         Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
         Column::Fold(_) => None,
     }));
+    if model.is_stage() {
+        named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.has_job(id)));
+    }
     named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
     named.truncate(names);
     let field = |column: Column| Field {

@@ -80,7 +80,10 @@ pub(super) fn until_election(status: &Status) -> Option<(u64, u64)> {
 
 pub(super) fn election_bar(model: &Model, status: &Status, cells: usize) -> Option<(String, Tone)> {
     let (left, timeout) = until_election(status)?;
-    let filled = (left.saturating_mul(cells as u64).div_ceil(timeout) as usize).min(cells);
+    // On the stage all bars have one scale, so the shortest one ends first.
+    let timeouts = model.shown().nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
+    let scale = if model.is_stage() { timeouts.fold(timeout, u64::max) } else { timeout };
+    let filled = (left.saturating_mul(cells as u64).div_ceil(scale) as usize).min(cells);
     let glyphs = &model.skin.glyphs;
     let bar = glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(cells - filled);
     // The last quarter is a warning.

@@ -16,6 +16,9 @@ use crate::{model::view::Pane, style::theme::Tone};
 /// The rows of the picture, with its border and its sentence: the fewest for small cards, for framed ones, and for ease.
 const PICTURE_ROWS: [usize; 3] = [9, 12, 19];
 
+/// The fewest rows in which five nodes have frames.
+const FRAMED_FIVE_ROWS: usize = 11;
+
 const EVENT_ROWS_MIN: usize = 5;
 const EVENT_ROWS: usize = 9;
 
@@ -39,11 +42,15 @@ fn draw_stack(panes: Panes<'_>, with_events: bool, canvas: Canvas<'_>) {
     }
     let [mut picture, mut logs, mut events] = [0; 3];
     let mut spare = Spare(canvas.height().saturating_sub(1));
-    spare.grow(&mut logs, around_logs + replicas.min(3));
+    // A long question of a lesson takes its row from the logs, which are mostly equal.
+    let log_rows_min = if panes.model.lesson.is_some() && replicas > 3 { 2 } else { 3 };
+    spare.grow(&mut logs, around_logs + replicas.min(log_rows_min));
     spare.grow(&mut picture, PICTURE_ROWS[0]);
     if replicas > 5 {
         spare.grow(&mut picture, PICTURE_ROWS[1]);
     }
+    // Equal logs can share a row, so frames around the nodes come first.
+    spare.grow_fully(&mut picture, FRAMED_FIVE_ROWS);
     spare.grow_fully(&mut logs, around_logs + replicas);
     spare.grow(&mut logs, around_logs + replicas.min(4));
     spare.grow(&mut picture, PICTURE_ROWS[1] + 1);

@@ -172,7 +172,9 @@ impl Card<'_> {
         let glyphs = &self.model.skin.glyphs;
         let votes = self.model.shown().votes(status.id());
         let share = self.overview.network.voters.share(|voter| votes.contains(&voter));
-        let marks = glyphs.live.repeat(share.have) + &glyphs.waiting.repeat(share.needed().saturating_sub(share.have));
+        // The first election of a cluster needs the pre-votes of all.
+        let needed = if status.role() == Role::PreCandidate && status.last == 0 { share.of } else { share.needed() };
+        let marks = glyphs.live.repeat(share.have) + &glyphs.waiting.repeat(needed.saturating_sub(share.have));
         let words: &[&str] = if status.role() == Role::PreCandidate { &["pre-votes ", "pre "] } else { &["votes "] };
         let word = words.iter().find(|word| word.len() + width(&marks) <= cells).unwrap_or(&"");
         format!("{word}{marks}")

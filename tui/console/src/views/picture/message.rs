@@ -56,7 +56,10 @@ pub(in crate::views) fn draw_details(model: &Model, flight: &Flight, mut canvas:
     let mut lines = Vec::from_iter(wrap(&meaning(world, message), cells.saturating_sub(4)).into_iter().map(Line::from));
     lines.push(model.skin.span(Tone::Dim, sent).into());
     let (from, to) = (world.name(NodeId(message.from)), world.name(NodeId(message.to)));
-    let title = format!("{from} to {to} in {} ({} next, esc closes)", Term(message.term), model.keys.label("message"));
+    let may_drop = model.keys_set_clock() && flight.can_be_dropped();
+    let drops = if may_drop { format!("{} drops it, ", model.keys.label("drop-message")) } else { String::new() };
+    let title =
+        format!("{from} to {to} in {} ({drops}{} next, esc closes)", Term(message.term), model.keys.label("message"));
     let height = (lines.len() as u16 + 2).min(canvas.area.height);
     // The other messages can still be clicked.
     let hits = std::mem::take(&mut canvas.drawn.hits);

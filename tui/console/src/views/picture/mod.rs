@@ -10,7 +10,10 @@ mod wires;
 
 use std::collections::BTreeSet;
 
-use raftdeck_shared::{ids::NodeId, wire::Role};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{MessageKind, Role},
+};
 use raftdeck_types::ordered::Order as _;
 use ratatui::layout::{Margin, Rect};
 
@@ -88,7 +91,7 @@ impl<'a> Picture<'a> {
         if !model.is_stage() {
             return;
         }
-        let (tone, sentence) = model.shown().caption(overview);
+        let (tone, sentence) = model.caption(overview);
         let mut below = canvas.part(self.caption);
         let lines = if below.height() > 1 {
             wrap(&sentence, below.width())
@@ -173,8 +176,8 @@ impl<'a> Picture<'a> {
                 labels.push((message, travelled.to_vec(), text_tone, label));
             }
         }
-        // All heads have their places by now, and heartbeats get the room that is left.
-        labels.order_by_key(|(message, ..)| is_heartbeat(message));
+        // All heads have their places by now. Votes are labelled first, and heartbeats get the room that is left.
+        labels.order_by_key(|(message, ..)| (message.kind() != MessageKind::Vote, is_heartbeat(message)));
         for (message, travelled, tone, label) in labels.into_iter().filter(|(.., label)| !label.is_empty()) {
             canvas.drawn.hits.extend(wires.label(&travelled, tone, &label).map(|place| (place, Hit::Message(message))));
         }

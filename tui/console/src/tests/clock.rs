@@ -1,0 +1,139 @@
+//! The clock of a cluster in slow motion: who may set it, and what keys, sentences and lessons make of it.
+
+use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part};
+use raftdeck_shared::wire::{
+    ClusterClock, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage, observation::What,
+};
+use raftdeck_types::Role;
+
+use super::fixture::{TestConsole, status};
+use crate::{
+    model::{
+        lesson::{LessonState, News},
+        msg::{Body, Effect},
+    },
+    update::clock,
+    world::fact::NodeMsg,
+};
+
+fn with_clock(clock: Option<ClusterClock>) -> TestConsole {
+    let mut console = TestConsole::new(5);
+    for id in 1..=5 {
+        console.snapshot(NodeStatus { message_delay_ms: 400, clock, ..status(id) });
+    }
+    console.model.is_throwaway = true;
+    console.tell(Body::Tick);
+    console.draw(80, 24);
+    console
+}
+
+fn slow_motion() -> TestConsole {
+    with_clock(Some(ClusterClock::default()))
+}
+
+/// The speed that these effects set last.
+fn speed(effects: &[Effect]) -> Option<u32> {
+    effects.iter().rev().find_map(|effect| match effect {
+        Effect::SetClock(setting) => Some(setting.speed_percent),
+        _ => None,
+    })
+}
+
+fn wait(console: &mut TestConsole, ms: u64) -> Option<u32> {
+    console.run_ms += ms;
+    speed(&console.tell(Body::Tick))
+}
+
+#[test]
+fn a_stop_is_renewed_and_a_message_waits_until_it_is_dropped() {
+    let mut console = slow_motion();
+    let kind = MessageKind::Append.into();
+    let message =
+        SentMessage { at_ms: console.at().unix_ms, from: 2, to: 1, kind, delay_ms: 400, ..Default::default() };
+    console.node(2, NodeMsg::Sent(message));
+    wait(&mut console, 100);
+    assert_eq!(speed(&console.keys("p")), Some(0));
+    for _ in 0..180 {
+        assert_eq!(wait(&mut console, 1_000), Some(0));
+    }
+    assert_eq!(console.model.live.age_ms(message.at_ms), 100);
+    console.draw(80, 24);
+    assert!(console.keys("id").contains(&Effect::DropMessage { api: "127.0.0.1:7102".into(), message }));
+    console.node(2, NodeMsg::Sent(SentMessage { lost: true, ..message }));
+    assert!(matches!(console.model.flights()[..], [flight] if flight.is_lost));
+    assert_eq!(speed(&console.keys("-p")), Some(50));
+    assert_eq!(clock::release(&mut console.model).map(|setting| setting.speed_percent), Some(100));
+}
+
+#[test]
+fn without_a_clock_or_the_right_to_set_it_only_the_screen_pauses() {
+    let mut consoles = [with_clock(None), slow_motion(), slow_motion()];
+    consoles[1].model.read_only = true;
+    consoles[2].model.user = Some(("olga".into(), vec![Role::Operator]));
+    for mut console in consoles {
+        console.lose(5);
+        assert_eq!(wait(&mut console, 100), None);
+        assert_eq!(speed(&console.keys("p-]")), None);
+        assert!(console.model.playback.is_some());
+    }
+}
+
+#[test]
+fn a_step_ends_at_the_next_sentence_or_after_a_quiet_time() {
+    let mut console = slow_motion();
+    assert_eq!(speed(&console.keys("p]")), Some(100));
+    assert_eq!(wait(&mut console, 3_000), None);
+    restart(&mut console, 5);
+    assert_eq!(wait(&mut console, 50), Some(0));
+    assert_eq!(speed(&console.keys("]")), Some(100));
+    assert_eq!(wait(&mut console, 8_000), Some(0));
+}
+
+/// Causes a new sentence.
+fn restart(console: &mut TestConsole, node: u64) {
+    let what = Some(What::NodeStarted(NodeStarted {}));
+    console.observe(Observation { node, seq: 1, at_ms: console.at().unix_ms, what, ..Default::default() });
+}
+
+#[test]
+fn time_slows_down_for_a_sentence_and_waits_if_the_next_one_is_early() {
+    let mut console = slow_motion();
+    restart(&mut console, 5);
+    assert_eq!(wait(&mut console, 50), Some(12));
+    wait(&mut console, 1_000);
+    restart(&mut console, 4);
+    assert_eq!(wait(&mut console, 50), Some(0));
+    assert!(console.draw(80, 24).contains("n5 starts as a follower"));
+    assert_eq!(wait(&mut console, 1_200), Some(12));
+    assert!(console.draw(80, 24).contains("n4 starts as a follower"));
+    assert_eq!(wait(&mut console, 2_200), Some(100));
+
+    console.model.is_throwaway = false;
+    restart(&mut console, 3);
+    assert_eq!(wait(&mut console, 50), None, "a cluster that may serve workers keeps its speed");
+}
+
+#[test]
+fn the_stop_of_another_console_holds_until_a_key_ends_it() {
+    let mut console = slow_motion();
+    let clock = Some(ClusterClock::default().continued(console.at().unix_ms, 0));
+    console.status(NodeStatus { clock, ..status(1) });
+    restart(&mut console, 5);
+    assert_eq!(wait(&mut console, 1_000), None);
+    assert_eq!(clock::release(&mut console.model), None);
+    assert_eq!(speed(&console.keys("p")), Some(100));
+}
+
+#[test]
+fn time_stands_while_a_page_of_a_lesson_is_read() {
+    let mut console = slow_motion();
+    let lesson = Lesson::parse("title One\ncluster 5 slow-motion\nstep One\nsay First.\n").unwrap();
+    console.model.lesson = Some(Box::new(LessonState::new(&lesson)));
+    for _ in 0..2 {
+        assert_eq!(speed(&console.tell(Body::Lesson(News::Part(Part::Say("Look.".into()))))), Some(0));
+        assert!(console.model.playback.is_none(), "the page is about the present");
+        console.tell(Body::Lesson(News::Ready));
+        console.keys(" ");
+        assert_eq!(speed(&console.tell(Body::Lesson(News::Acts("crash n2".into(), ActionKind::Kill)))), Some(100));
+    }
+}

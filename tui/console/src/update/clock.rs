@@ -1,0 +1,178 @@
+//! Sets the clock of a cluster in slow motion: by the operator's keys, and so that each sentence can be read.
+//!
+//! Keys change only the [`Mode`]. After each message, [`follow`] derives the speed from it, and sets or renews the nodes' clocks.
+
+use raftdeck_shared::{ids::NodeId, wire::ClusterClock};
+
+use crate::{
+    model::{
+        Model,
+        bindings::Direction,
+        clock::{Mode, Reading},
+        msg::Effect,
+        view::View,
+    },
+    style::theme::Tone,
+};
+
+const NORMAL: u32 = ClusterClock::NORMAL_SPEED;
+const SPEEDS: [u32; 6] = [10, 25, 50, NORMAL, 200, 400];
+const SKIPPING_SPEED: u32 = 200;
+
+/// A sentence stays for this time at normal speed. Meanwhile the clock is so much slower that a message does not quite arrive.
+const READING_MS: u64 = 2_200;
+const READING_SLOWDOWN: u32 = 8;
+
+/// The nodes report one event within this time. A sentence may still be corrected until then.
+const SETTLING_MS: u64 = 300;
+
+/// More of the cluster's time than the longest election timeout. A step ends after it, and a sentence counts as new again.
+const QUIET_MS: u64 = 7_000;
+
+const RENEW_EVERY_MS: u64 = 500;
+
+pub(crate) fn toggle(model: &mut Model) {
+    let is_stopped = model.is_time_stopped();
+    take_over(model, if is_stopped { Mode::Running } else { Mode::Stopped });
+}
+
+/// Runs time to the next sentence.
+pub(crate) fn step(model: &mut Model) {
+    let (_, sentence) = model.live.caption(&model.live.overview());
+    take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + QUIET_MS });
+}
+
+pub(crate) fn change_speed(model: &mut Model, way: Direction) {
+    if model.clock.mode == Mode::Following {
+        let is_stopped = model.is_time_stopped();
+        take_over(model, if is_stopped { Mode::Stopped } else { Mode::Running });
+    }
+    let before = model.clock.speed_percent;
+    let next = match way {
+        Direction::Back => SPEEDS.into_iter().rfind(|speed| *speed < before),
+        Direction::Forward => SPEEDS.into_iter().find(|speed| *speed > before),
+    };
+    model.clock.speed_percent = next.unwrap_or(before);
+}
+
+/// Sets the mode, whichever console has set the clock last.
+pub(crate) fn take_over(model: &mut Model, mode: Mode) {
+    if mode != Mode::Stopped {
+        model.opened_message = None;
+    }
+    model.clock.mode = mode;
+    model.clock.sent = model.live.clock.newest();
+}
+
+pub(crate) fn drop_message(model: &mut Model) -> Result<Vec<Effect>, String> {
+    if !model.may_set_clock() {
+        return Err("dropping a message needs slow motion, enabled faults, and the right to inject them".into());
+    }
+    let flight =
+        model.opened_flight().ok_or_else(|| format!("select a message first, with {}", model.keys.label("message")))?;
+    if !flight.can_be_dropped() {
+        return Err("this message is no longer on its way".into());
+    }
+    let sender = model.live.by_id(NodeId(flight.message.from)).ok_or("its sender is unknown")?;
+    Ok(vec![Effect::DropMessage { api: sender.api.clone(), message: flight.message }])
+}
+
+/// A node has refused the setting, so this console stops trying.
+pub(crate) fn refused(model: &mut Model, why: &str) {
+    model.clock.mode = Mode::Following;
+    model.notify(Tone::Bad, format!("cannot set the clock: {why}"));
+}
+
+/// Returns the setting that the nodes need now, if they need one.
+pub(crate) fn follow(model: &mut Model) -> Option<Effect> {
+    if !model.may_set_clock() {
+        return None;
+    }
+    if is_set_by_other(model) {
+        model.clock.mode = Mode::Following;
+    }
+    watch_sentence(model);
+    let speed_percent = wanted_speed(model)?;
+    let is_renewal_due = speed_percent != NORMAL && model.now.run_ms >= model.clock.sent_run_ms + RENEW_EVERY_MS;
+    if speed_percent == model.live.speed_percent() && !is_renewal_due {
+        return None;
+    }
+    Some(Effect::SetClock(set(model, speed_percent)))
+}
+
+/// Returns the setting that lets time run again when this console ends.
+pub(crate) fn release(model: &mut Model) -> Option<ClusterClock> {
+    let is_held = model.may_set_clock() && model.live.speed_percent() != NORMAL && !is_set_by_other(model);
+    is_held.then(|| set(model, NORMAL))
+}
+
+fn set(model: &mut Model, speed_percent: u32) -> ClusterClock {
+    let setting = model.live.clock.newest().continued(model.now.unix_ms, speed_percent);
+    // The picture stops with the key, and not only when the nodes report the setting.
+    model.live.clock.learn(setting);
+    model.clock.sent = setting;
+    model.clock.sent_run_ms = model.now.run_ms;
+    setting
+}
+
+/// Whether another console holds the clock, or has set it since this one began.
+fn is_set_by_other(model: &Model) -> bool {
+    let newest = model.live.clock.newest();
+    let began_ms = model.now.unix_ms.saturating_sub(model.now.run_ms);
+    let is_current = newest.since_ms > began_ms + SETTLING_MS || model.live.speed_percent() != NORMAL;
+    newest.since_ms != model.clock.sent.since_ms && is_current
+}
+
+fn wanted_speed(model: &Model) -> Option<u32> {
+    let chosen = model.clock.speed_percent;
+    Some(match (&model.clock.mode, &model.clock.reading) {
+        (Mode::Following, _) => return None,
+        (Mode::Stopped, _) => 0,
+        (Mode::Skipping, _) => chosen.max(SKIPPING_SPEED),
+        (Mode::Running, Some(reading)) if reading.has_successor => 0,
+        (Mode::Running, Some(reading)) if reading.is_new && !is_read(model, reading) => {
+            chosen.min(chosen.max(NORMAL) / READING_SLOWDOWN)
+        }
+        (Mode::Running | Mode::Stepping { .. }, _) => chosen,
+    })
+}
+
+fn is_read(model: &Model, reading: &Reading) -> bool {
+    let needed_ms = READING_MS * u64::from(NORMAL) / u64::from(model.clock.speed_percent.max(NORMAL));
+    model.now.run_ms >= reading.since_run_ms + needed_ms
+}
+
+/// Ends a step at a new sentence, and decides which sentence is shown while time runs.
+fn watch_sentence(model: &mut Model) {
+    let overview = model.live.overview();
+    let caption = model.live.caption(&overview);
+    let (_, text) = &caption;
+    let cluster_ms = model.live.cluster_ms();
+    if let Mode::Stepping { sentence, until_ms } = &model.clock.mode
+        && (sentence != text || cluster_ms >= *until_ms)
+    {
+        model.clock.mode = Mode::Stopped;
+    }
+    model.clock.shown.retain(|_, shown_ms| cluster_ms.saturating_sub(*shown_ms) < QUIET_MS);
+    let has_picture = model.view == View::Cluster && model.is_stage() && !model.last_frame.cards.is_empty();
+    // Workers and other clients keep the real time. Where there may be any, only a cluster that cannot serve them is slowed down.
+    let may_slow_down = model.is_throwaway || overview.leader.is_none();
+    if !has_picture || !may_slow_down || model.playback.is_some() || model.clock.mode != Mode::Running {
+        model.clock.shown.insert(text.clone(), cluster_ms);
+        model.clock.reading = None;
+        return;
+    }
+    let is_new = !model.clock.shown.contains_key(text);
+    let reading = match model.clock.reading.take() {
+        Some(reading) if reading.caption == caption => Reading { has_successor: false, ..reading },
+        Some(reading) if reading.is_new && model.now.run_ms < reading.since_run_ms + SETTLING_MS => {
+            Reading { caption, ..reading }
+        }
+        Some(reading) if !is_read(model, &reading) && (reading.is_new || !is_new) => {
+            Reading { has_successor: is_new, ..reading }
+        }
+        _ => Reading { caption, since_run_ms: model.now.run_ms, is_new, has_successor: false },
+    };
+    model.clock.shown.insert(reading.caption.1.clone(), cluster_ms);
+    model.clock.reading = Some(reading);
+}
