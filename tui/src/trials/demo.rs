@@ -45,7 +45,7 @@ const SECONDS_DEFAULT: u64 = 20;
 const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 const HINT: &str = "Try this: K kills the leader, x cuts it off, v shows the picture, ? helps";
-const HINT_SLOW: &str = "Try this: s submits a job, K kills the leader, x cuts it off, ? helps";
+const HINT_SLOW: &str = "Try this: p stops time, ] steps on, s submits a job, K kills, x cuts off";
 
 /// Jobs per second.
 const RATE: u32 = 5;
@@ -90,10 +90,20 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     } else {
         file.executor.lease_ms = LEASE_MS;
     }
+    let is_narrated = !io::stdout().is_terminal() || out.json;
+    let is_staged = args.slow && !is_narrated;
+    if is_staged {
+        // The sessions and claims of workers would bury the jobs in the logs.
+        file.executor.concurrency = 0;
+    }
     let nodes = Temporary::create("demo", None, &file)?;
     let target = Target::of_directory(&nodes.directory);
-    signals.or("demo", nodes.start()).await?;
-    if !io::stdout().is_terminal() || out.json {
+    if is_staged {
+        signals.or("demo", nodes.start_without_leader()).await?;
+    } else {
+        signals.or("demo", nodes.start()).await?;
+    }
+    if is_narrated {
         return signals.or("demo", narrate(&target, args, out)).await;
     }
     // In slow motion, the only jobs are those of the operator, so that each entry can be followed.

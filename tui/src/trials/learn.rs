@@ -128,12 +128,14 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     print_to_stderr("starting the nodes ..");
     let cluster = signals.or("learn", throwaway::start("learn", &entry.scenario)).await?;
     raftdeck_console::learn(&Target::of_directory(&cluster.directory), entry.lesson, console_args).await?;
-    if let Some(next) = library::lessons()?.get(entry.number).filter(|_| entry.number > 0) {
+    let in_order = library::sections()?.into_iter().flat_map(|section| section.lessons);
+    if let Some(next) = in_order.skip_while(|other| other.number != entry.number).nth(1) {
         print_to_stderr(&format!("next lesson: raftdeck learn {}", next.name));
     }
     Ok(())
 }
 
+/// Prints these lessons as JSON, or else all of them by section.
 fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
     let row = |entry: &Entry| {
         Row::new(&entry.name)
@@ -143,9 +145,19 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
             .field("minutes", entry.lesson.minutes().to_string())
             .field("runs_on", entry.runs_on())
     };
+    let sections = library::sections()?;
     out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
-        let table = TABLE.text(out.columns, &lessons.iter().map(row).collect::<Vec<_>>());
-        format!("{table}\n\nStart one with: raftdeck learn NAME")
+        // The sections are parts of one table, so that their columns line up.
+        let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
+        let table = TABLE.text(out.columns, &rows);
+        let mut table = table.lines();
+        let mut lines = Vec::from_iter(table.next());
+        for section in &sections {
+            lines.extend(["", section.title]);
+            lines.extend(table.by_ref().take(section.lessons.len()));
+        }
+        lines.extend(["", "Start one with: raftdeck learn NAME. The course begins with first-election."]);
+        lines.join("\n")
     })
 }
 
@@ -213,6 +225,16 @@ mod tests {
     #[ignore = "plays every lesson with pauses"]
     async fn every_lesson_with_one_group_runs_in_the_simulator() {
         check_lessons(usize::MAX).await;
+    }
+
+    #[test]
+    fn each_lesson_is_listed_once() {
+        let sections = library::sections().unwrap();
+        assert_eq!(sections[0].lessons.len(), 8);
+        let mut numbers =
+            Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(|entry| entry.number));
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(1..=library::lessons().unwrap().len()));
     }
 
     /// Plays the lessons that the simulator accepts, and the first ones also with the pauses of a reader, which takes much longer.

@@ -11,6 +11,36 @@ mod embedded {
     include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 }
 
+/// The lessons to begin with, in their order.
+const COURSE: [&str; 8] = [
+    "first-election",
+    "how-an-entry-is-committed",
+    "leader-dies",
+    "split-vote",
+    "split-brain",
+    "no-quorum",
+    "log-decides",
+    "catching-up",
+];
+
+/// The numbers of the other lessons, by topic.
+const TOPICS: [(&str, &[usize]); 7] = [
+    ("Elections and networks", &[7, 14, 15, 16, 17]),
+    ("Commits and reads", &[4, 10, 18, 28]),
+    ("Disks", &[11, 12, 13, 24, 25, 39]),
+    ("Membership", &[20, 21, 22, 23]),
+    ("Jobs", &[26, 27, 29]),
+    ("Coordination through keys", &[30, 31, 32, 33, 34]),
+    ("Several Raft groups", &[35, 36, 37, 38]),
+];
+
+/// The lessons under one heading.
+#[derive(Clone, Debug)]
+pub struct Section {
+    pub title: &'static str,
+    pub lessons: Vec<Entry>,
+}
+
 /// A lesson with its text.
 #[derive(Clone, Debug)]
 pub struct Entry {
@@ -61,13 +91,25 @@ impl Entry {
     }
 }
 
-/// All lessons, in the order in which they are best taken. The names of their files begin with a number.
+/// All lessons, by the numbers with which the names of their files begin.
 pub fn lessons() -> Result<Vec<Entry>, Failure> {
     let entry = |(number, (file, text)): (usize, &(&str, &str))| {
         let name = file.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches('-');
         Entry::new(number, name, (*text).to_owned())
     };
     (1..).zip(embedded::LESSONS).map(entry).collect()
+}
+
+/// All lessons in the order in which they are best taken: the course, and then the others by topic.
+pub fn sections() -> Result<Vec<Section>, Failure> {
+    let all = lessons()?;
+    let course = COURSE.iter().filter_map(|name| all.iter().find(|entry| entry.name == *name));
+    let mut sections = vec![Section { title: "The course: Raft in eight lessons", lessons: course.cloned().collect() }];
+    for (title, numbers) in TOPICS {
+        let lessons = all.iter().filter(|entry| numbers.contains(&entry.number));
+        sections.push(Section { title, lessons: lessons.cloned().collect() });
+    }
+    Ok(sections)
 }
 
 /// Finds a lesson by its name, the beginning of its name, or its number.
