@@ -312,7 +312,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     }
     // A folder of an earlier release has only the slow timers.
     if args.slow && ![Timing::slow_motion(), Timing::slow()].contains(&file.timing) {
-        return edit("does not run at classroom speed; to change that, edit [timing] in");
+        return edit("does not run in slow motion; start a second one with `--dir slow`, or edit [timing] in");
     }
     if let Some(handlers) = &args.handlers
         && ClusterFile::load_handlers(handlers)? != file.handlers

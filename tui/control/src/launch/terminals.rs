@@ -105,7 +105,8 @@ pub const KINDS: [Kind; 4] = [
                 // With -f, the new pane is the last one, so the nodes are in order.
                 "split-window -f -h -d -P -F #{pane_id} -c {dir} -- {command}",
                 "select-pane -t {id} -T {name}",
-                "select-layout -t {id} tiled",
+                // The first pane is that of the shell, and stays large enough for the console.
+                "select-layout -t {id} main-vertical",
             ],
             ..TMUX
         },
