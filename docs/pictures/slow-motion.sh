@@ -1,6 +1,5 @@
 #!/bin/sh
 # Records real nodes in slow motion, and draws the pictures of the guide to faults. make.sh calls it in this folder.
-# Elections are random, so look at the result: after a split vote, run it again.
 set -eu
 dir=$(mktemp -d)
 unset TMUX
