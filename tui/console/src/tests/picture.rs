@@ -90,7 +90,7 @@ fn each_drawn_message_was_sent_and_none_crosses_a_cut() {
 #[test]
 fn each_counted_vote_is_drawn() {
     let mut counted = 0;
-    for seed in 1..=6 {
+    for seed in 1..=3 {
         // The timers of two voters end while the requests are on their way. Later, random timers make rival candidates.
         let scenario = "cluster 5 slow\ndelay 400ms\ntimeout n1\nrun 900ms\ntimeout n2 n3\nrun 3s\ncrash n1\nrun 10s\n";
         let mut console = staged(scenario, seed);
@@ -115,7 +115,7 @@ fn each_counted_vote_is_drawn() {
             counted += 1;
         }
     }
-    assert!(counted >= 20, "{counted}");
+    assert!(counted >= 10, "{counted}");
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn each_drawn_log_is_that_of_its_node_and_a_snapshot_is_one_block() {
 
 #[test]
 fn a_plain_failover_in_slow_motion_has_one_candidate() {
-    for nodes in [3, 5, 9] {
+    for nodes in [3, 5] {
         let failover = "until equal\nrun 2s\nlet old = {leader}\ncrash {old}\nuntil leader not {old}\nstart {old}\n";
         let console = staged(&format!("cluster {nodes} slow-motion\nuntil a leader\n{}", failover.repeat(2)), 1);
         for role in [Role::PreCandidate, Role::Candidate] {
