@@ -165,12 +165,15 @@ impl LogStore {
         }
         let has_shrunk = self.rows.sweep(&tx).map_err(&error)?;
         tx.commit().map_err(&error)?;
+        self.mark.set(&self.ends())?;
+        if is_voted {
+            self.mark.sync()?;
+        }
         if has_shrunk {
             // The pages that were moved have gone through the write-ahead log, which would keep that size.
             conn.query_row("pragma wal_checkpoint(truncate)", [], |_| Ok(())).map_err(&error)?;
         }
-        self.mark.set(&self.ends())?;
-        if is_voted { self.mark.sync() } else { Ok(()) }
+        Ok(())
     }
 
     /// Reads entries for a follower, also archived ones. `None` if one is gone or cannot be read: the follower then gets a snapshot.
