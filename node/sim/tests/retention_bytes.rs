@@ -31,7 +31,9 @@ fn bounded_host() -> Host {
     let mut config = ConfigSources::new(Arc::new(file), RetentionScope::Cluster);
     let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     host.scheduler.set_config(config.clone());
-    host.ask(Proposal::of(Op::OPEN_SESSION).into());
+    // The first entry brings the format and the settings into the log.
+    host.ask(Proposal::of(raftdeck_placement::Op::Hold(false)).into());
+    assert_eq!(host.scheduler.replica().machine().format(), LogFormat::NEWEST);
     config.set_stored(&host.scheduler.replica().machine().service().placement);
     host.scheduler.set_config(config);
     host
