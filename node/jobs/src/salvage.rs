@@ -54,7 +54,7 @@ impl Jobs {
                 _ if self.blocked.is_signalled(&condition) => {}
                 Condition::Finished(parent) if self.is_remote(*parent) || self.is_live(*parent) => {}
                 Condition::Finished(parent) => {
-                    self.blocked.signal(&condition, Some(self.end_of(*parent)), self.next_id)
+                    self.blocked.signal(&condition, Some(self.end_of(*parent)), self.next_id);
                 }
                 Condition::Batch(name) => self.signal_batch(name.clone()),
                 Condition::Event(_) => {}

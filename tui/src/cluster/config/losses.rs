@@ -35,10 +35,10 @@ pub(super) async fn warnings(
     }
     match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
         (before, Some(mb)) if before.is_none_or(|before| mb < before) => {
-            warnings.push(format!("finished jobs beyond {mb} MB on a node are deleted"))
+            warnings.push(format!("finished jobs beyond {mb} MB on a node are deleted"));
         }
         (Some(_), None) => {
-            warnings.push("jobs.keep_finished_mb returns to its default, which may delete finished jobs".to_owned())
+            warnings.push("jobs.keep_finished_mb returns to its default, which may delete finished jobs".to_owned());
         }
         _ => {}
     }

@@ -110,7 +110,7 @@ async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan
         }
         match trial(target, &other).await? {
             Ok(its) if losses.is_none_or(|losses| losses_of(&its).weight() < losses.weight()) => {
-                (*chosen, kept) = (other, Some(its))
+                (*chosen, kept) = (other, Some(its));
             }
             Ok(_) => {}
             Err(why) => whys.push(why),

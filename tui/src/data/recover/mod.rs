@@ -121,7 +121,7 @@ impl Change for Recover {
             Recovery::Groups(groups) => groups.recover(&context.target()?, out).await?,
             Recovery::Export(files) => export::run(files, self.to.as_deref(), out)?,
             Recovery::Merge { file, node, directories } => {
-                merge::run(file, node, directories, self.accept_data_loss, out)?
+                merge::run(file, node, directories, self.accept_data_loss, out)?;
             }
             Recovery::NewCluster(new) => begin(new, out).await?,
         }

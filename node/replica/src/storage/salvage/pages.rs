@@ -328,14 +328,11 @@ mod tests {
         for seed in 0..400 {
             let number = draw(seed, u64::MAX).cast_signed() >> draw(seed, 64);
             let bytes = vec![seed as u8; draw(seed, 10_000) as usize >> draw(seed, 4)];
-            conn.execute(
-                &format!("insert into t{} values (?, ?, ?)", 3 + seed % 2),
-                params![format!("ä{seed}"), number, bytes],
-            )
-            .unwrap();
+            let mut insert = conn.prepare(&format!("insert into t{} values (?, ?, ?)", 3 + seed % 2)).unwrap();
+            insert.execute(params![format!("ä{seed}"), number, bytes]).unwrap();
         }
         for root in [3, 4] {
-            conn.execute(&format!("delete from t{root} where number % 5 = 2"), []).unwrap();
+            conn.execute_batch(&format!("delete from t{root} where number % 5 = 2")).unwrap();
             let mut select = conn.prepare(&format!("select * from t{root}")).unwrap();
             let expected = select.query_map([], |row| (0..3).map(|column| row.get(column)).collect()).unwrap();
             assert!(rows(&files, STATE, root) == Vec::from_iter(expected.map(Result::ok)));
