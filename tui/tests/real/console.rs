@@ -153,7 +153,7 @@ fn a_simulation_runs_step_by_step_and_to_its_end() {
     let scenario = format!("{}/{scenario}", env!("CARGO_MANIFEST_DIR"));
     terminal.run(&format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {binary} sim {scenario} --seed 7"));
     terminal.until("the start of the simulation", |screen| {
-        screen.contains("SIM seed 7 0.000s") && screen.contains("NO LEADER")
+        screen.contains("SIM seed 7 0.000s") && screen.contains("no leader yet")
     });
     terminal.keys(&[":", "until leader", "Enter"]);
     terminal.until("a leader", |screen| screen.contains("leader n1 T1") && screen.contains("SIM seed 7 0.002s"));
