@@ -233,7 +233,7 @@ class WorkerTest(unittest.TestCase):
                 reasons.put(str(reason))
                 raise
 
-        self.start(handler, lease=3)
+        self.start(handler, lease=12)
         cancelled, terminated = self.submit(), self.submit()
         self.have_started(2)
         self.client.call(wire.CancelRequest(id=cancelled))
