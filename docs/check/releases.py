@@ -7,7 +7,7 @@ import pages
 import repository
 
 CHANGELOG = "CHANGELOG.md"
-EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md")
+EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md", "docs/operations/upgrades/")
 EXEMPT_SECTION = ("docs/design/storage.md", "## Formats")
 
 
@@ -23,7 +23,7 @@ def mention(changelog: str) -> re.Pattern[str]:
 def check() -> Iterator[str]:
     pattern = mention(repository.read(CHANGELOG))
     for page in pages.all_pages():
-        if page in EXEMPT_PAGES:
+        if page.startswith(EXEMPT_PAGES):
             continue
         heading = ""
         for number, line in enumerate(repository.read(page).splitlines(), start=1):
