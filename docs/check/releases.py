@@ -9,6 +9,8 @@ import repository
 CHANGELOG = "CHANGELOG.md"
 EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md", "docs/operations/upgrades/")
 EXEMPT_SECTION = ("docs/design/storage.md", "## Formats")
+# Any page may link to the upgrade page of a release.
+UPGRADE_LINK = re.compile(r"\[[^\]]*\]\([^)]*upgrades/[^)]*\)")
 
 
 def mention(changelog: str) -> re.Pattern[str]:
@@ -29,6 +31,6 @@ def check() -> Iterator[str]:
         for number, line in enumerate(repository.read(page).splitlines(), start=1):
             if line.startswith("## "):
                 heading = line
-            found = pattern.search(line)
+            found = pattern.search(UPGRADE_LINK.sub("", line))
             if found and (page, heading) != EXEMPT_SECTION:
                 yield f'{page}:{number}: "{found[0]}" belongs in {" or ".join(EXEMPT_PAGES)}'
