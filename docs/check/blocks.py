@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 PART = re.compile(
     r"^ *<!-- run: (?P<hidden>[^\n]*) -->$"
-    r"|(?P<comments>(?:^ *<!-- (?!run: )[^\n]* -->\n)*)"
+    r"|(?P<comments>(?:^ *<!-- (?!run: )[^\n]* -->\n\n?)*)"
     r"^(?P<indent> *)```(?P<language>[^\n]*)\n(?P<body>.*?)^(?P=indent)```$",
     re.MULTILINE | re.DOTALL,
 )
