@@ -54,18 +54,18 @@ impl Database for Connection {
 
 /// A transaction that is rolled back unless [`Transaction::commit`] succeeds.
 pub(super) struct Transaction<'a> {
-    inner: rusqlite::Transaction<'a>,
+    conn: &'a Connection,
     /// The code and the text of the first error. Each later call fails with them, so that a full disk is never taken for
     /// corruption.
     failure: OnceCell<(ffi::Error, String)>,
 }
 
 impl Transaction<'_> {
-    #[expect(clippy::disallowed_methods, reason = "this is the one place where a transaction begins")]
+    /// Unlike the transactions of rusqlite, it does not parse `begin` and `commit` again for each flush of the log.
     pub(super) fn begin(conn: &Connection) -> rusqlite::Result<Transaction<'_>> {
         // A checkpoint in the background may hold the write lock for a moment. SQLite waits for it only before the first read.
-        let inner = rusqlite::Transaction::new_unchecked(conn, rusqlite::TransactionBehavior::Immediate)?;
-        Ok(Transaction { inner, failure: OnceCell::new() })
+        conn.with_statement("begin immediate", |begin| begin.execute([]))?;
+        Ok(Transaction { conn, failure: OnceCell::new() })
     }
 
     /// Runs `write` in a transaction of its own, and commits it.
@@ -94,14 +94,13 @@ impl Transaction<'_> {
     }
 
     pub(super) fn commit(self) -> rusqlite::Result<()> {
-        self.check()?;
-        self.inner.commit()
+        self.execute("commit", [])
     }
 
     /// Runs `work` unless the transaction has failed, and records its error.
     fn guard<T>(&self, work: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> rusqlite::Result<T> {
         self.check()?;
-        work(&self.inner).inspect_err(|error| {
+        work(self.conn).inspect_err(|error| {
             // An error without a code means that a column has another type than was written.
             let code = error.sqlite_error().copied().unwrap_or_else(|| ffi::Error::new(ffi::SQLITE_MISMATCH));
             self.failure.get_or_init(|| (code, error.to_string()));
@@ -110,12 +109,20 @@ impl Transaction<'_> {
 
     fn check(&self) -> rusqlite::Result<()> {
         // SQLite's own state also shows an error that the caller of `with_statement` has dropped.
-        if self.inner.is_autocommit() {
+        if self.conn.is_autocommit() {
             self.failure.get_or_init(|| (ffi::Error::new(ffi::SQLITE_ABORT), "the transaction was rolled back".into()));
         }
         match self.failure.get() {
             Some((code, text)) => Err(rusqlite::Error::SqliteFailure(*code, Some(text.clone()))),
             None => Ok(()),
+        }
+    }
+}
+
+impl Drop for Transaction<'_> {
+    fn drop(&mut self) {
+        if !self.conn.is_autocommit() {
+            let _ = self.conn.execute_batch("rollback"); // If it stays open, the next `begin` fails.
         }
     }
 }
