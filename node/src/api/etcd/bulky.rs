@@ -1,6 +1,6 @@
 //! Encodes large responses on another thread, because the replicas share theirs with the services.
 //!
-//! A response is encoded when its body is polled. So a handler marks what is large, and [`layer`] polls the body elsewhere.
+//! A response is encoded when its body is polled. So a handler marks what is large, and [`offload`] polls the body elsewhere.
 
 use std::{
     pin::Pin,
@@ -8,12 +8,11 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use axum::{body::Body, middleware::map_response, response::Response};
+use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame};
 use raftdeck_shared::etcd::etcdserverpb::KeyValue;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tonic::service::Routes;
 
 /// A response with more keys than this is large. Each KiB counts as one more key.
 pub(super) const INLINE_KEYS_MAX: usize = 5_000;
@@ -59,15 +58,12 @@ pub(super) fn respond<T>(weight: usize, message: T) -> tonic::Response<T> {
     response
 }
 
-pub(super) fn layer(routes: Routes) -> Routes {
-    let wrap = async |mut response: Response| {
-        let bulky = response.extensions_mut().remove::<Bulky>();
-        if bulky.is_none() && response.extensions().get::<AllBulky>().is_none() {
-            return response;
-        }
-        response.map(|body| Body::new(Elsewhere { bulky, body, polling: None }))
-    };
-    routes.into_axum_router().route_layer(map_response(wrap)).into()
+pub(super) fn offload(mut response: Response) -> Response {
+    let bulky = response.extensions_mut().remove::<Bulky>();
+    if bulky.is_none() && response.extensions().get::<AllBulky>().is_none() {
+        return response;
+    }
+    response.map(|body| Body::new(Elsewhere { bulky, body, polling: None }))
 }
 
 impl HttpBody for Elsewhere {

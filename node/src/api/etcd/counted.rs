@@ -11,7 +11,7 @@ use http_body_util::BodyExt as _;
 use raftdeck_host::telemetry::calls;
 use tonic::{Code, Status, service::Routes};
 
-use super::errors::as_in_go;
+use super::{bulky, errors::as_in_go};
 use crate::context::NodeContext;
 
 /// A call that has got its reply, or the beginning of it. It is counted when this is dropped.
@@ -32,7 +32,8 @@ pub(super) fn layer(routes: Routes, context: Arc<NodeContext>) -> Routes {
     let count = move |request: Request, next: Next| {
         let (context, path, began) = (Arc::clone(&context), request.uri().path().to_owned(), Instant::now());
         async move {
-            let response = next.run(request).await;
+            // A layer of its own would clone the service once more for each call.
+            let response = bulky::offload(next.run(request).await);
             let refused = Status::from_header_map(response.headers());
             let (code, response) = match refused.as_ref().and_then(as_in_go) {
                 Some(status) => (Some(status.code()), status.into_http()),

@@ -83,7 +83,7 @@ pub(crate) fn services(store: &Store) -> Routes {
         .add_service(AuthServer::new(store.clone()).max_decoding_message_size(512 << 10))
         .add_service(LockServer::new(store.clone()))
         .add_service(ElectionServer::new(store.clone()));
-    counted::layer(bulky::layer(routes), Arc::clone(&store.context))
+    counted::layer(routes, Arc::clone(&store.context))
 }
 
 /// Serves the port for clients of etcd: gRPC, and JSON over HTTP. Ends as the api listener does.

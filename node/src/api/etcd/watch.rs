@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures_util::{
+    StreamExt as _,
+    future::BoxFuture,
+    stream::{BoxStream, FuturesUnordered},
+};
 use prost::Message as _;
 use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken};
 use raftdeck_shared::{
@@ -112,7 +116,8 @@ impl Stream {
                     status = store.moved_away() => status,
                 }
             };
-            tokio::pin!(cannot_serve);
+            // A set polls its future only when that was woken, and not for each event.
+            let mut cannot_serve = FuturesUnordered::from_iter([cannot_serve]);
             loop {
                 let served = tokio::select! {
                     request = requests.next(), if is_open => match request {
@@ -124,7 +129,7 @@ impl Stream {
                     },
                     () = wake.notified() => self.send_all().await,
                     _ = reports.tick() => self.report_quiet().await,
-                    status = &mut cannot_serve => {
+                    Some(status) = cannot_serve.next() => {
                         let _ = responses.send((Err(status), None)).await; // Fails if the client has gone.
                         return;
                     }
