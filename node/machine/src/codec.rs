@@ -67,19 +67,43 @@ impl Flavor for Buffer<'_> {
 
 /// Encodes a value. `size_hint_bytes` is its expected size.
 pub fn encode(value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
-    encode_as(FORMAT_VERSION, value, size_hint_bytes)
+    encode_with_capacity(FORMAT_VERSION, value, size_hint_bytes)
 }
 
-/// If the hint is too small the value is encoded twice; if it is much too large, memory is written for nothing.
-pub(crate) fn encode_as(version: u8, value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
-    let mut bytes = vec![0; 1 + size_hint_bytes];
-    bytes[0] = version;
-    match write(value, &mut bytes[1..]) {
-        Ok(length) => {
-            bytes.truncate(1 + length);
-            bytes
+/// Encodes a value that is kept, so its buffer has no spare capacity.
+pub(crate) fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
+    encode_with_capacity(version, value, record_bytes(value))
+}
+
+fn encode_with_capacity(version: u8, value: &impl Serialize, capacity: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(1 + capacity);
+    bytes.push(version);
+    postcard::serialize_with_flavor(value, Appending(bytes)).expect("plain values always have an encoding")
+}
+
+/// Writes to the end of a vector, so that no byte is zeroed first.
+struct Appending(Vec<u8>);
+
+impl Flavor for Appending {
+    type Output = Vec<u8>;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        match bytes {
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
         }
-        Err(_) => postcard::to_extend(value, vec![version]).expect("plain values always have an encoding"),
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
     }
 }
 

@@ -172,18 +172,13 @@ impl<O: Operation> Command<O> {
     /// The bytes of a log entry.
     pub fn encode(&self) -> Bytes {
         let stamp_ms = self.stamp_ms;
-        let size_hint_bytes = self.calls.iter().map(|call| 64 + call.op.weight_bytes()).sum();
         let bytes = match (&self.calls[..], self.elapsed_ms) {
-            ([call @ Call { session: None, .. }], None) => {
-                codec::encode_as(ALONE, &(stamp_ms, WithoutSession(call)), size_hint_bytes)
-            }
+            ([call @ Call { session: None, .. }], None) => codec::encode_as(ALONE, &(stamp_ms, WithoutSession(call))),
             ([call @ Call { session: Some(session), .. }], None) => {
-                codec::encode_as(IN_SESSION, &(stamp_ms, WithoutSession(call), session), size_hint_bytes)
+                codec::encode_as(IN_SESSION, &(stamp_ms, WithoutSession(call), session))
             }
-            (calls, None) => codec::encode_as(TOGETHER, &(stamp_ms, calls), size_hint_bytes),
-            (calls, Some(elapsed_ms)) => {
-                codec::encode_as(WITH_ELAPSED, &(stamp_ms, elapsed_ms, calls), size_hint_bytes)
-            }
+            (calls, None) => codec::encode_as(TOGETHER, &(stamp_ms, calls)),
+            (calls, Some(elapsed_ms)) => codec::encode_as(WITH_ELAPSED, &(stamp_ms, elapsed_ms, calls)),
         };
         bytes.into()
     }
