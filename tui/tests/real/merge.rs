@@ -97,3 +97,14 @@ async fn a_state_that_could_repeat_tokens_is_only_exported() {
     let exported = cluster.run(&format!("recover n2 --merge --to {}", cluster.path("backup").display()));
     assert!(exported.contains("100 jobs"), "{exported}");
 }
+
+#[tokio::test]
+async fn a_single_node_without_its_log_is_not_told_that_all_is_well() {
+    let cluster = Cluster::start(1, "");
+    cluster.run("submit echo hello --wait");
+    cluster.run("down");
+    erase_leaves(&cluster, "n1", &[("meta", 0)]);
+    fs::remove_file(cluster.path("n1").join("log.db")).unwrap();
+    let output = cluster.call(&["recover", "n1", "--merge"]);
+    assert!(output.code == 1 && output.out.contains("lost entries of its log"), "{output:?}");
+}
