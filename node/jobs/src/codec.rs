@@ -6,14 +6,21 @@
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow::{self, Borrowed};
+use std::{
+    borrow::Cow::{self, Borrowed},
+    sync::Arc,
+};
 
 use raftdeck_machine::{Call, Feature, LogFormat, SessionId, SessionOwner};
 use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    job::{new_job::NewJob, options::JobOption},
+    job::{
+        new_job::NewJob,
+        options::JobOption,
+        payload::{CompressedPayload, Payload},
+    },
     ops::*,
     schedule::Extras,
     state::lease::Lease,
@@ -73,6 +80,8 @@ pub enum Field<'a> {
     TrimExpiries(Cow<'a, [Expiry]>),
     MaxWait(u64),
     MaxDiscarded(u32),
+    /// The payload of the job at this place of a submit, which has an empty one there.
+    CompressedPayload(usize, Arc<CompressedPayload>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +115,11 @@ impl<'a> Field<'a> {
                 let Op::SetLimits(set) = op else { return Err(MisplacedField) };
                 set.limits.max_discarded_ppm = Some(ppm);
             }
+            Field::CompressedPayload(place, payload) => {
+                let Op::Submit(submit) = op else { return Err(MisplacedField) };
+                let (job, _) = submit.jobs.get_mut(place).ok_or(MisplacedField)?;
+                job.payload = Payload::Compressed(payload);
+            }
         }
         Ok(())
     }
@@ -118,20 +132,21 @@ impl<'a> Field<'a> {
             Field::TrimExpiries(_) => Feature::LoggedRetention,
             Field::MaxWait(_) => Feature::MaxWait,
             Field::MaxDiscarded(_) => Feature::MaxDiscarded,
+            Field::CompressedPayload(..) => Feature::CompressedPayloads,
         }
     }
 }
 
 impl<'a> Logged<'a> {
     pub fn of(op: &'a Op, user: Option<&'a str>) -> Logged<'a> {
-        let logged = Logged::without_new_fields(op).with_new_fields(op);
+        let logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
         match user {
             Some(user) if op.new_jobs().next().is_some() => Logged::Owned(user.into(), Box::new(logged)),
             _ => logged,
         }
     }
 
-    /// The form by which a session recognizes a call. It is the same whatever the leader has read for it.
+    /// The form by which a session recognizes a call. It is the same whatever the leader has read for it, or has compressed.
     pub(crate) fn as_requested(op: &'a Op) -> Logged<'a> {
         let logged = match Logged::without_new_fields(op) {
             Logged::Requeue(record) | Logged::Resume(record, _) => Logged::Retry(record.job.id),
@@ -155,8 +170,26 @@ impl<'a> Logged<'a> {
         }
     }
 
+    fn with_compressed_payloads(mut self) -> Logged<'a> {
+        let (Logged::Submit(PlainJobs(jobs)) | Logged::SubmitWith(jobs) | Logged::SubmitChecked(jobs, _)) = &mut self
+        else {
+            return self;
+        };
+        let mut fields = Vec::new();
+        for place in 0..jobs.len() {
+            if let Payload::Compressed(payload) = &jobs[place].0.payload {
+                fields.push(Field::CompressedPayload(place, Arc::clone(payload)));
+                jobs.to_mut()[place].0.payload = Payload::default();
+            }
+        }
+        self.extended(fields)
+    }
+
     fn with_new_fields(self, op: &'a Op) -> Logged<'a> {
-        let fields = Field::all_of(op);
+        self.extended(Field::all_of(op))
+    }
+
+    fn extended(self, fields: Vec<Field<'a>>) -> Logged<'a> {
         if fields.is_empty() { self } else { Logged::Extended(Box::new(self), fields) }
     }
 
@@ -297,7 +330,10 @@ impl Op {
     /// Leaves out what an older member cannot read, where the operation then works as it did in that member's release.
     pub fn downgrade(&mut self, is_usable: impl Fn(Feature) -> bool) {
         if let Op::Submit(submit) = self {
-            for (_, options) in &mut submit.jobs {
+            for (job, options) in &mut submit.jobs {
+                if job.payload.is_compressed() && !is_usable(Feature::CompressedPayloads) {
+                    job.payload = job.payload.to_bytes().into();
+                }
                 options.retain(|option| !matches!(option, JobOption::RetryOf(_)) || is_usable(Feature::RetryOf));
             }
         }

@@ -51,6 +51,7 @@
 
 mod choice;
 mod codec;
+pub mod compression;
 mod index;
 mod job;
 mod leader;
@@ -90,6 +91,7 @@ pub use self::{
         new_job::{NewJob, Submitted},
         notes::Notes,
         options::{Condition, IfFailed, JobOption, JobOptions, Parent},
+        payload::Payload,
         unique::{IfExists, Unique, Until},
     },
     leader::{

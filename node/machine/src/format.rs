@@ -91,6 +91,8 @@ pub enum Feature {
     RetentionBytes,
     /// A restored group can be held until an operator releases it.
     Hold,
+    /// The payloads of a submit may be compressed in the log.
+    CompressedPayloads,
 }
 
 impl Feature {
@@ -123,7 +125,8 @@ impl Feature {
             | Feature::RetryOf
             | Feature::Epochs
             | Feature::RetentionBytes
-            | Feature::Hold => LogFormat(7),
+            | Feature::Hold
+            | Feature::CompressedPayloads => LogFormat(7),
         }
     }
 }

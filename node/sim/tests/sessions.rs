@@ -184,9 +184,9 @@ fn repeat_calls(seeds: u64) {
         let machine = bench.cluster.replica(leader).unwrap().machine();
         // A call without an answer may have been executed, but only once.
         let sure = |payload: &[u8]| !unanswered.iter().any(|(s, n)| format!("{s}-{n}").as_bytes() == payload);
-        let payloads: Vec<_> = machine.service().jobs.live().map(|job| job.payload.clone()).collect();
+        let payloads: Vec<_> = machine.service().jobs.live().map(|job| job.payload.to_bytes()).collect();
         assert_eq!(payloads.iter().collect::<BTreeSet<_>>().len(), payloads.len(), "a job was created twice");
-        for job in machine.service().jobs.live().filter(|job| sure(&job.payload)) {
+        for job in machine.service().jobs.live().filter(|job| sure(&job.payload.to_bytes())) {
             assert!(made.contains(&job.id), "seed {seed}: no client knows job {}", job.id);
             assert!(matches!(job.state, JobState::Available | JobState::Running));
         }

@@ -2,7 +2,6 @@
 
 use std::{fs, sync::Arc};
 
-use bytes::Bytes;
 use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, Submit};
 use raftdeck_machine::Call;
 use raftdeck_replica::{
@@ -181,10 +180,7 @@ fn the_file_shrinks_when_many_jobs_were_deleted() {
     let home = Home::new();
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=4, 3), 1)]);
-    finish(
-        &mut node,
-        vec![NewJob { payload: Bytes::from(raftdeck_test_support::noise(1 << 20)), ..NewJob::default() }; 40],
-    );
+    finish(&mut node, vec![NewJob { payload: raftdeck_test_support::noise(1 << 20).into(), ..NewJob::default() }; 40]);
     let size = |node: &Opened| {
         let _: i64 = node.state.query_row("pragma wal_checkpoint(truncate)", [], |row| row.get(0)).unwrap();
         fs::metadata(home.data().join("state.db")).unwrap().len() >> 20

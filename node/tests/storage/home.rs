@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use bytes::Bytes;
 use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
 use raftdeck_machine::Call;
 use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
@@ -67,7 +66,7 @@ impl Home {
 }
 
 pub(crate) fn command(text: &str) -> EntryKind {
-    let job = NewJob { handler: "echo".into(), payload: Bytes::from(text.to_owned()), ..NewJob::default() };
+    let job = NewJob { handler: "echo".into(), payload: text.to_owned().into(), ..NewJob::default() };
     EntryKind::Command(Command::of(1, Op::Submit(Submit::of(vec![job])), None).encode())
 }
 

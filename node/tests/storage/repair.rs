@@ -110,7 +110,7 @@ fn a_job_that_changes_while_it_is_corrupt_is_repaired_from_a_peer_that_is_behind
     let copy = read_copy(&peer.state, &record).unwrap();
     assert_eq!(repair(&node.state, &record, copy.as_deref()).unwrap(), Verdict::Repaired);
     let job = node.state_store.job(&node.state, JobId(1)).unwrap().unwrap();
-    assert_eq!((job.state.is_final(), &job.payload[..]), (true, &noise(100)[..]));
+    assert_eq!((job.state.is_final(), &job.payload.to_bytes()[..]), (true, &noise(100)[..]));
     StateStore::check_all(&node.state).unwrap();
 }
 

@@ -268,7 +268,7 @@ impl Site {
         let Reply::Claimed(claimed) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
         for job in claimed {
             // A payload is the run time of its job, or makes the worker forget the job.
-            let payload = self.machine.service().job(job.id).unwrap().payload.clone();
+            let payload = self.machine.service().job(job.id).unwrap().payload.to_bytes();
             let run_ms = match str::from_utf8(&payload).unwrap() {
                 "" => (worker.run_ms)(second) * worker.run_percent / 100 * self.rng.random_range(50..=150) / 100,
                 "poison" => continue,

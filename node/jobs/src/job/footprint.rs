@@ -19,7 +19,8 @@ impl Footprint for Job {
         let events = if self.history.len() > 1 { self.history.len().max(4) } else { 1 };
         let notes: u64 = self.history.iter().map(|event| event.note.heap_bytes()).sum();
         let end = if self.attempt > 0 && self.lease.is_none() { size_of::<End>() } else { 0 };
-        let texts = self.payload.len() + self.end.result.len() + self.end.error.as_ref().map_or(0, String::len);
+        let texts =
+            self.payload.stored().len() + self.end.result.len() + self.end.error.as_ref().map_or(0, String::len);
         let list = if self.options.is_empty() { 0 } else { size_of::<Vec<JobOption>>() };
         let options: u64 = self.options.iter().map(|option| size_of::<JobOption>() as u64 + option.heap_bytes()).sum();
         names

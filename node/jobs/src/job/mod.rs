@@ -8,21 +8,21 @@ mod matching;
 pub(crate) mod new_job;
 pub(crate) mod notes;
 pub(crate) mod options;
+pub(crate) mod payload;
 mod transition;
 pub(crate) mod unique;
 
 use std::fmt;
 
-use bytes::Bytes;
 use raftdeck_machine::{DecodeError, decode, digest, encode};
 use raftdeck_types::{JobId, JobState, LeaseToken, Name};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
 use self::{
     backoff::Backoff,
     end::LazyEnd,
     options::{Condition, JobOption, JobOptions},
+    payload::Payload,
 };
 use crate::limits::NOTE_BYTES_MAX;
 
@@ -35,7 +35,7 @@ pub struct Job {
     /// 0 runs first, 9 last.
     pub priority: u8,
     /// The input of the handler, unless it is absent.
-    pub payload: Bytes,
+    pub payload: Payload,
     /// The size of a payload that only the state database has; else 0. See `state/live.rs`.
     #[serde(skip)]
     pub absent_bytes: u32,
@@ -288,7 +288,7 @@ impl Job {
 
     pub(crate) fn leave_payload(&mut self) {
         self.absent_bytes = u32::try_from(self.payload_bytes()).expect("a payload fits into a log entry");
-        self.payload = Bytes::new();
+        self.payload = Payload::default();
     }
 
     /// The job with its absent payload, from a record of it in the state database. `None` if that has another payload.
@@ -312,16 +312,8 @@ impl Job {
 
     /// The job with its absent payload. `None` if this is another one.
     #[must_use]
-    pub fn with_payload(&self, payload: Bytes) -> Option<Job> {
-        (Job::digest_of_payload(&payload) == self.payload_digest).then(|| Job {
-            payload,
-            absent_bytes: 0,
-            ..self.clone()
-        })
-    }
-
-    pub fn digest_of_payload(payload: &[u8]) -> u64 {
-        xxh3_64(payload)
+    pub fn with_payload(&self, payload: Payload) -> Option<Job> {
+        (payload.digest() == self.payload_digest).then(|| Job { payload, absent_bytes: 0, ..self.clone() })
     }
 
     /// The record of a job whose payload is absent.
@@ -343,7 +335,7 @@ impl Job {
     /// Reads what [`Job::encode`] wrote. A payload that is not the submitted one is refused.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let job: Self = decode(bytes)?;
-        if xxh3_64(&job.payload) != job.payload_digest {
+        if job.payload.digest() != job.payload_digest {
             let id = job.id;
             return Err(DecodeError::Altered(format!("the payload of job {id} does not match its digest")));
         }

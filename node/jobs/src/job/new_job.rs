@@ -1,6 +1,5 @@
 //! A job as a client submits it, with its limits, and what the client learns of it.
 
-use bytes::Bytes;
 use raftdeck_machine::digest;
 use raftdeck_types::{
     JobId, JobState, Name, Subject, queue_name,
@@ -8,7 +7,7 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{backoff::Backoff, options::JobOption};
+use super::{backoff::Backoff, options::JobOption, payload::Payload};
 use crate::limits::{
     ATTEMPTS_MAX, DELAY_MS_MAX, KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, PRIORITY_MAX, RETRY_MS_MAX, RUN_AT_MS_MAX,
     TIMEOUT_MS_MAX,
@@ -23,7 +22,7 @@ pub struct NewJob {
     /// 0 runs first, 9 last.
     pub priority: u8,
     /// The input of the handler.
-    pub payload: Bytes,
+    pub payload: Payload,
     /// Not before this time, unix milliseconds.
     pub run_at_ms: Option<u64>,
     /// Not before this long after the submit.
@@ -55,7 +54,7 @@ impl Default for NewJob {
             queue: "default".into(),
             handler: Name::default(),
             priority: 5,
-            payload: Bytes::new(),
+            payload: Payload::default(),
             run_at_ms: None,
             delay_ms: 0,
             max_attempts: 25,

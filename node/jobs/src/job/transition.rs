@@ -6,7 +6,6 @@
 use bytes::Bytes;
 use raftdeck_machine::{At, Feature, LogFormat};
 use raftdeck_types::{JobId, JobState, LeaseToken};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     ActiveLease, DiscardReason, HistoryEvent, HistoryKind, Job, backoff,
@@ -37,7 +36,7 @@ impl Job {
             priority: new.priority,
             payload: new.payload.clone(),
             absent_bytes: 0,
-            payload_digest: xxh3_64(&new.payload),
+            payload_digest: new.payload.digest(),
             state,
             attempt: 0,
             max_attempts: new.max_attempts,

@@ -18,6 +18,7 @@ use crate::{
     job::{
         Job,
         event::{JobEvent, JobSpan},
+        payload::Payload,
     },
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
     state::{Jobs, results::FinishedParent},
@@ -60,7 +61,7 @@ pub struct ClaimedJob {
     pub timeout_ms: Option<u64>,
     pub queue: Name,
     pub handler: Name,
-    pub payload: Bytes,
+    pub payload: Payload,
     /// The digest of a payload that only the state database has. The node [takes it from there](ClaimedJob::take_payload).
     pub absent: Option<u64>,
     /// The steps that earlier attempts have finished.
@@ -277,7 +278,7 @@ mod tests {
     #[test]
     fn a_claim_gives_attempt_token_deadline_and_payload() {
         let mut log = TestLog::new();
-        log.submit(NewJob { payload: Bytes::from_static(b"in"), timeout_ms: Some(9), max_attempts: 3, ..job() });
+        log.submit(NewJob { payload: "in".into(), timeout_ms: Some(9), max_attempts: 3, ..job() });
         let claimed = log.claim_from(&[], &["h"], 1).remove(0);
         let expected = ClaimedJob {
             scheduled: None,
@@ -294,7 +295,7 @@ mod tests {
             timeout_ms: Some(9),
             queue: "default".into(),
             handler: "h".into(),
-            payload: Bytes::from_static(b"in"),
+            payload: "in".into(),
             absent: None,
         };
         assert_eq!(claimed, expected);

@@ -252,6 +252,15 @@ impl Op {
         for_request!(self, request => request.validate())
     }
 
+    /// Compresses the payloads of a submit. Older members get them plain: see [`Op::downgrade`].
+    pub fn compress_payloads(&mut self) {
+        if let Op::Submit(submit) = self {
+            for (job, _) in &mut submit.jobs {
+                job.payload = job.payload.compressed();
+            }
+        }
+    }
+
     /// The jobs that this submits, now or on a schedule.
     pub fn new_jobs(&self) -> impl Iterator<Item = &NewJob> {
         self.jobs_with_options().map(|(job, _)| job)

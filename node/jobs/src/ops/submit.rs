@@ -281,7 +281,7 @@ mod tests {
         let mut log = TestLog::new();
         log.submit(keyed("k"));
         let hash = log.machine.state_hash();
-        let other = NewJob { payload: Bytes::from_static(b"other"), ..keyed("k") };
+        let other = NewJob { payload: "other".into(), ..keyed("k") };
         let refusal = log.try_submit(vec![job(), keyed("new"), other]).unwrap_err();
         assert_eq!(refusal, SubmitRefusal::KeyConflict { key: "k".into(), job: JobId(1) });
         assert_eq!(refusal.to_string(), "idempotency key \"k\" was used for job 1 with another request");

@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn a_replaced_job_gets_the_new_work_and_a_debounced_one_the_new_time() {
         let submit = |log: &mut TestLog, if_exists, payload: &'static str| {
-            let new = NewJob { payload: Bytes::from_static(payload.as_bytes()), delay_ms: 100, ..job() };
+            let new = NewJob { payload: payload.into(), delay_ms: 100, ..job() };
             log.submit_with(new, vec![unique(Until::Finished, if_exists)])
         };
         for (if_exists, run_at_ms) in [(IfExists::Replace, 1100), (IfExists::Debounce, 1150)] {
@@ -242,7 +242,7 @@ mod tests {
             let second = submit(log.wait(50), if_exists, "new").unwrap();
             assert_eq!((second.id, second.duplicate), (JobId(1), true));
             let job = log.job(JobId(1));
-            assert_eq!((job.payload.as_ref(), job.run_at_ms), (b"new".as_ref(), run_at_ms));
+            assert_eq!((job.payload.stored(), job.run_at_ms), (b"new".as_ref(), run_at_ms));
             log.wait(100).tick();
             log.claim();
             let refusal = submit(&mut log, if_exists, "late").unwrap_err();

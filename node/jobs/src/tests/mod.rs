@@ -1,6 +1,7 @@
 //! Tests of single rules, and a comparison of the whole machine with a reference model.
 
 mod bounds;
+mod compressed;
 mod lease;
 mod life;
 mod limits_model;

@@ -96,7 +96,7 @@ fn a_repeated_claim_gets_the_jobs_that_it_still_leases() {
     }
     let first = log.call(session, 1, claim(2));
     let Reply::Claimed(given) = &first.reply else { panic!("{first:?}") };
-    assert_eq!(given.iter().map(|job| &job.payload[..]).collect::<Vec<_>>(), [b"a", b"b"]);
+    assert_eq!(given.iter().map(|job| job.payload.stored()).collect::<Vec<_>>(), [b"a", b"b"]);
     assert_eq!(log.wait(10).call(session, 1, claim(2)), first);
     assert_eq!(log.state(JobId(3)), JobState::Available, "no further job is claimed");
     // The first job returns and is claimed again, with another token.

@@ -105,7 +105,7 @@ fn filled() -> (Machine, Tables) {
     let session = log.open_session();
     log.call(session, 1, Op::Cancel(Cancel { job: JobId(1) }));
     log.pause("mail", true).unwrap();
-    log.submit(NewJob { delay_ms: 9, payload: Bytes::from_static(b"in"), ..job() });
+    log.submit(NewJob { delay_ms: 9, payload: "in".into(), ..job() });
     let mut tables = Tables::default();
     tables.write(&log.machine.take_changes());
     (log.machine, tables)
@@ -272,7 +272,7 @@ fn a_job_without_options_has_the_record_of_older_releases() {
 #[test]
 fn an_altered_payload_is_refused() {
     let mut log = TestLog::new();
-    let id = log.submit(NewJob { payload: Bytes::from_static(b"precious"), ..job() }).id;
+    let id = log.submit(NewJob { payload: "precious".into(), ..job() }).id;
     let mut bytes = log.job(id).encode();
     assert_eq!(Job::decode(&bytes).as_ref(), Ok(log.job(id)));
     let place = bytes.windows(8).position(|window| window == b"precious").unwrap();

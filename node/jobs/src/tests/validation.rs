@@ -34,10 +34,7 @@ fn operations_on_leases_have_limits() {
 fn a_decoded_command_equals_the_encoded_one() {
     let (job_id, token) = (JobId(7), LeaseToken(9));
     let ops = [
-        Op::Submit(Submit::of(vec![
-            NewJob { payload: Bytes::from_static(b"\x00in"), ..keyed("k") },
-            NewJob::default(),
-        ])),
+        Op::Submit(Submit::of(vec![NewJob { payload: "\x00in".into(), ..keyed("k") }, NewJob::default()])),
         Op::Claim(Claim {
             worker: "w".into(),
             queues: vec!["q".into()],

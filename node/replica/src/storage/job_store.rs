@@ -253,7 +253,7 @@ mod tests {
     fn a_long_payload_is_written_once_and_not_read_at_a_start() {
         let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
         let number = |sql: &str| conn.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap();
-        let payload = bytes::Bytes::from(b"0123456789".repeat(1000));
+        let payload = raftdeck_jobs::Payload::from(b"0123456789".repeat(1000)).compressed();
         let jobs = vec![NewJob { payload: payload.clone(), delay_ms: 5, ..NewJob::default() }; 100];
         Transaction::run(&conn, make_tables).unwrap();
         let mut step = |op, elapsed_ms| {
@@ -292,7 +292,7 @@ mod tests {
             commit(&conn, &machine.take_changes().records);
         }
         assert!(number("select length(record) from finished") < 200);
-        assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload, payload);
+        assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload.to_bytes(), payload);
         Transaction::run(&conn, |tx| deletion::delete_unread(tx, &[JobId(1)])).unwrap();
         assert_eq!(number("select count(*) from payloads"), 0);
     }

@@ -7,12 +7,12 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use raftdeck_jobs::{Job, JobId};
+use raftdeck_jobs::{Job, JobId, Payload};
 use tokio_rusqlite::{params, rusqlite};
 
 use super::{
     STATE,
-    compression::{COMPRESSED, compress, decompress},
+    compression::{COMPRESSED, decompress},
     error::StorageError,
     sqlite::{blob, delete_ranges, read_with, runs},
     transaction::{Database, Transaction},
@@ -85,7 +85,10 @@ pub(super) fn digest(tx: &Transaction<'_>, job: JobId) -> rusqlite::Result<Optio
 pub(super) fn insert(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
     assert_eq!(job.absent_bytes, 0, "job {} would lose its payload", job.id);
     let id = job.id.0.cast_signed();
-    let mut bytes = compress(&job.payload).unwrap_or_else(|| [&[PLAIN], &job.payload[..]].concat());
+    // A payload is still plain if it comes from an older entry, a schedule or a stored record.
+    let payload = job.payload.compressed();
+    let form = if payload.is_compressed() { COMPRESSED } else { PLAIN };
+    let mut bytes = [&[form], payload.stored()].concat();
     let row_bytes = layout.row_bytes(bytes.len());
     if row_bytes < bytes.len() {
         let pieces = bytes[row_bytes..].chunks(layout.piece_bytes());
@@ -113,14 +116,14 @@ pub(super) fn delete(tx: &Transaction<'_>, jobs: Vec<i64>) -> rusqlite::Result<(
 }
 
 /// The caller must compare the result with the digest: that also shows a missing piece.
-pub(super) fn read(db: &impl Database, job: JobId) -> Result<Option<Bytes>, StorageError> {
+pub(super) fn read(db: &impl Database, job: JobId) -> Result<Option<Payload>, StorageError> {
     let id = job.0.cast_signed();
     let mut rows =
         read_with(db, "select bytes from payloads where id = ?", vec![id.into()], |row| match blob(row, 0)? {
             [HAS_PIECES, count, first @ ..] => decode(&join(db, id, first, *count)?),
             bytes => decode(bytes),
         })?;
-    Ok(rows.pop())
+    Ok(rows.pop().map(Payload::Plain))
 }
 
 fn join(db: &impl Database, job: i64, first: &[u8], count: u8) -> Result<Vec<u8>, StorageError> {

@@ -178,10 +178,10 @@ impl Step<'_> {
         }
         self.bytes += job.payload_bytes();
         if job.absent_bytes == 0 {
-            return Ok(self.query.matches_payload(&fields, &job.payload));
+            return Ok(self.query.matches_payload(&fields, &job.payload.to_bytes()));
         }
         let stored = job_store::find_all(self.conn, &[job.id])?.pop();
-        Ok(stored.is_some_and(|stored| self.query.matches_payload(&fields, &stored.payload)))
+        Ok(stored.is_some_and(|stored| self.query.matches_payload(&fields, &stored.payload.to_bytes())))
     }
 
     /// Screens the rows of a whole block at once, which takes a fraction of the time for reading each by its id.

@@ -5,6 +5,7 @@ mod bulk;
 mod corrections;
 mod features;
 pub(crate) mod operator;
+mod payloads;
 mod promises;
 mod settle;
 pub(crate) mod watchers;
@@ -214,11 +215,11 @@ impl Workload {
                 self.last_key += u64::from(rng.random_bool(0.8));
                 let key = rng.random_bool(0.5).then(|| format!("key-{}", self.last_key));
                 let delay_ms = if rng.random_bool(0.3) { 500 } else { 0 };
-                let payload = if key.is_some() { vec![1] } else { vec![0; rng.random_range(0..200)] };
+                let number = if key.is_some() { self.last_key as usize % 32 } else { rng.random_range(0..200) };
                 let delay_ms = if key.is_some() { 0 } else { delay_ms };
                 NewJob {
                     handler: "echo".into(),
-                    payload: payload.into(),
+                    payload: payloads::numbered(number),
                     delay_ms,
                     timeout_ms: (key.is_none() && rng.random_bool(0.2)).then_some(1_500),
                     idempotency_key: key,
@@ -260,6 +261,7 @@ impl Workload {
     /// A client got an answer.
     pub(crate) fn answered(&mut self, ticket: Ticket, applied: &Applied, rng: &mut StdRng) -> Result<(), Violation> {
         if let Reply::Claimed(jobs) = &applied.reply {
+            jobs.iter().try_for_each(payloads::check)?;
             self.leases.extend(jobs.iter().map(|j| (j.id, j.token)));
             let surplus = self.leases.len().saturating_sub(50);
             self.leases.drain(..surplus);

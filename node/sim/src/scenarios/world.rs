@@ -388,7 +388,7 @@ impl World for Simulated {
 }
 
 fn submit(payload: Bytes) -> Op {
-    Op::Submit(Submit::of(vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }]))
+    Op::Submit(Submit::of(vec![NewJob { handler: "echo".into(), payload: payload.into(), ..NewJob::default() }]))
 }
 
 fn of_operation(answer: Option<&Result<Applied, Refused>>) -> Answer {

@@ -70,7 +70,8 @@ fn node() -> Host {
 fn run_jobs(host: &mut Host, payloads: &[Bytes]) {
     let mut ids = (1..).map(JobId);
     for batch in payloads.chunks(BATCH) {
-        let job = |payload: &Bytes| NewJob { handler: "echo".into(), payload: payload.clone(), ..NewJob::default() };
+        let job =
+            |payload: &Bytes| NewJob { handler: "echo".into(), payload: payload.clone().into(), ..NewJob::default() };
         apply(host, Op::Submit(Submit::of(batch.iter().map(job).collect())));
         let claim = Claim {
             worker: "w".into(),
@@ -147,7 +148,10 @@ fn payloads_fill_their_pages_and_are_read_back_whole() {
         println!("{:?}: {ratio:.2}", &sizes[..2]);
         assert!(ratio <= 1.3, "payloads of {:?} take {ratio:.2} times their size", &sizes[..2]);
         for (id, payload) in (1..).map(JobId).zip(payloads) {
-            assert_eq!(host.opened.state_store.job(&host.opened.state, id).unwrap().unwrap().payload, payload);
+            assert_eq!(
+                host.opened.state_store.job(&host.opened.state, id).unwrap().unwrap().payload.to_bytes(),
+                payload
+            );
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
         queue: if job.queue.is_empty() { default.queue } else { job.queue.into() },
         handler: job.handler.into(),
         priority,
-        payload: job.payload,
+        payload: job.payload.into(),
         run_at_ms: job.run_at_ms,
         delay_ms: job.delay_ms,
         max_attempts: job.max_attempts.unwrap_or(default.max_attempts),
@@ -99,7 +99,7 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         timeout_ms: job.timeout_ms.unwrap_or_default(),
         queue: job.queue.into(),
         handler: job.handler.into(),
-        payload: job.payload,
+        payload: job.payload.to_bytes(),
         lease_ms,
         backoff_ms: job.backoff_ms,
         schedule: schedule.unwrap_or_default().into(),
@@ -129,7 +129,6 @@ pub(super) fn settled_to_wire(settled: Result<Settled, LeaseRefusal>) -> wire::S
 
 /// A job; `whole` with its payload, result and history, which a list leaves out.
 pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
-    let bytes = |bytes: &Bytes| if whole { bytes.clone() } else { Bytes::new() };
     let (last_attempt, (schedule, scheduled_at_ms)) = (job.last_attempt(), job.options.scheduled().unzip());
     wire::Job {
         id: job.id.0,
@@ -149,8 +148,8 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
         completed_token: job.completed_token().map(|t| t.0),
         cancel_requested: job.cancel_requested,
         error: job.end.error.clone().unwrap_or_default(),
-        payload: bytes(&job.payload),
-        result: bytes(&job.end.result),
+        payload: if whole { job.payload.to_bytes() } else { Bytes::new() },
+        result: if whole { job.end.result.clone() } else { Bytes::new() },
         payload_bytes: job.payload_bytes() as u64,
         history: if whole { job.history.iter().map(event_to_wire).collect() } else { Vec::new() },
         history_dropped: job.history_dropped,

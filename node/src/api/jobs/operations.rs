@@ -121,6 +121,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
     caller.logged(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
     let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
+    proposal.op.compress_payloads();
     Ok(Prepared { details, proposal, call })
 }
 

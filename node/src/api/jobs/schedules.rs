@@ -188,7 +188,7 @@ fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
     let (schedule, state) = jobs.schedule(name)?;
     let mut status = to_wire(jobs, name, schedule, state);
     if let Some(job) = status.schedule.as_mut().and_then(|schedule| schedule.job.as_mut()) {
-        job.payload = schedule.job.payload.clone();
+        job.payload = schedule.job.payload.to_bytes();
     }
     let fire = |(scheduled_at_ms, fire)| match fire {
         Fire::Submitted(job) => wire::ScheduleFire { scheduled_at_ms, job: Some(job.0), skipped: String::new() },

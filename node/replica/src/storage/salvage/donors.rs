@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use raftdeck_jobs::{Job, JobId, Meta};
+use raftdeck_jobs::{Job, JobId, Meta, Payload};
 use raftdeck_raft::EntryKind;
 use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
@@ -186,7 +185,7 @@ pub(super) fn for_each_job(
 }
 
 /// The payloads with these digests that the logs still have.
-fn logged_payloads(logs: &[Tail], digests: &BTreeSet<u64>) -> BTreeMap<u64, Bytes> {
+fn logged_payloads(logs: &[Tail], digests: &BTreeSet<u64>) -> BTreeMap<u64, Payload> {
     let mut found = BTreeMap::new();
     for entry in logs.iter().flat_map(|log| &log.entries) {
         if found.len() == digests.len() {
@@ -195,7 +194,7 @@ fn logged_payloads(logs: &[Tail], digests: &BTreeSet<u64>) -> BTreeMap<u64, Byte
         let EntryKind::Command(bytes) = &entry.kind else { continue };
         let Ok(command) = Command::decode(bytes) else { continue };
         for new in command.calls.iter().filter_map(|call| call.op.as_jobs()).flat_map(raftdeck_jobs::Op::new_jobs) {
-            let digest = Job::digest_of_payload(&new.payload);
+            let digest = new.payload.digest();
             if digests.contains(&digest) {
                 found.insert(digest, new.payload.clone());
             }

@@ -171,7 +171,7 @@ impl Client {
             (Op::Submit(Submit { mut jobs, .. }), Reply::Submitted(Ok(made))) => {
                 let (job, _) = jobs.remove(0);
                 if job.queue == WORK {
-                    self.to_run.insert(made[0].id, job.payload);
+                    self.to_run.insert(made[0].id, job.payload.to_bytes());
                 } else {
                     self.to_cancel.insert(made[0].id);
                 }
@@ -182,7 +182,7 @@ impl Client {
                 for job in jobs {
                     // The worker does not report, so a job comes again after its lease. Only its first delivery counts.
                     let Some(payload) = self.to_run.remove(&job.id) else { continue };
-                    if job.payload != payload || (job.attempt > 1 && !self.may_have_lost_claim) {
+                    if job.payload.to_bytes() != payload || (job.attempt > 1 && !self.may_have_lost_claim) {
                         return Err(Violation::NotServed(format!(
                             "job {} has lost its payload or its first attempt",
                             job.id

@@ -1,0 +1,42 @@
+//! The payloads of simulated clients. The size of a long one determines its content, so any worker can check it.
+
+use raftdeck_jobs::{ClaimedJob, Payload};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+use crate::violation::Violation;
+
+/// From this size on, a payload may be compressed.
+const LONG_BYTES: usize = 1024;
+
+/// Returns a payload as a node proposes it. Of sixteen numbers, one gives long text, and one gives long noise.
+pub(super) fn numbered(number: usize) -> Payload {
+    if number % 16 < 2 { long(LONG_BYTES + number).compressed() } else { vec![0; number].into() }
+}
+
+fn long(size: usize) -> Payload {
+    let mut bytes = Vec::from_iter(size.to_string().bytes().cycle().take(size));
+    if size % 2 == 1 {
+        StdRng::seed_from_u64(size as u64).fill(&mut bytes[..]);
+    }
+    bytes.into()
+}
+
+pub(super) fn check(job: &ClaimedJob) -> Result<(), Violation> {
+    let size = job.payload.len();
+    if size < LONG_BYTES || job.payload == long(size) {
+        return Ok(());
+    }
+    let evidence = format!("job {} was claimed with {size} other bytes", job.id);
+    Err(Violation::Feature { invariant: "a worker gets the payload that was submitted", evidence })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_payloads_come_in_both_forms() {
+        let forms = [0, 1].map(numbered).map(|payload| (payload.len() >= LONG_BYTES, payload.is_compressed()));
+        assert_eq!(forms, [(true, true), (true, false)]);
+    }
+}
