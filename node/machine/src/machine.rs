@@ -208,11 +208,7 @@ impl<S: Service> Machine<S> {
                 events.push(refusal.into());
                 return Answer { index: at.index, reply: SessionReply::Refused(refusal).into() };
             }
-            Ok(CallState::Done(last)) => {
-                let reply = self.service.repeat_reply(&last.reply, last.index);
-                let reply = reply.expect("written by this machine, or checked when it was restored");
-                (Answer { index: last.index, reply }, None)
-            }
+            Ok(CallState::Done(last)) => (Self::repeat(&self.service, last), None),
             Ok(CallState::New) => {
                 let reply = self.run(request, at, events);
                 let ran = S::keep_reply(&reply).map(|kept| LastCall {
@@ -226,6 +222,17 @@ impl<S: Service> Machine<S> {
         };
         self.sessions.touch(call.session, steady_ms, ran);
         answer
+    }
+
+    /// The answer to a call that has run, if its session still keeps it.
+    pub fn kept_answer(&self, call: SessionCall, op: &S::Op) -> Option<Answer<S::Reply>> {
+        let last = self.sessions.table.get(&call.session)?.last.as_ref()?;
+        (last.seq == call.seq && last.request_digest == op.request_digest()).then(|| Self::repeat(&self.service, last))
+    }
+
+    fn repeat(service: &S, last: &LastCall) -> Answer<S::Reply> {
+        let reply = service.repeat_reply(&last.reply, last.index);
+        Answer { index: last.index, reply: reply.expect("written by this machine, or checked when it was restored") }
     }
 
     /// The state of the service.

@@ -291,3 +291,49 @@ fn a_repeated_claim_waits_for_the_one_in_the_log_of_a_new_leader() {
     let Reply::Claimed(jobs) = answer.reply else { panic!("{answer:?}") };
     assert_eq!((answer.index.0, jobs.len()), (first.0 + 2, 1), "the job goes to the claim of the first leader");
 }
+
+#[test]
+fn a_repeated_call_enters_the_log_once() {
+    const PAYLOAD_BYTES: usize = 10_000;
+    let [n1, n2, n3] = [1, 2, 3].map(NodeId);
+    let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+    cluster.time_out(n1).unwrap();
+    cluster.run_for(20_000).unwrap();
+    let ticket = cluster.request(n1, Op::OPEN_SESSION).unwrap();
+    let Reply::SessionOpened { session } = answer(&mut cluster, ticket, 20_000).reply else { panic!("no session") };
+    let call = Some(SessionCall { session, seq: 1 });
+    let job = NewJob { handler: "h".into(), payload: vec![1; PAYLOAD_BYTES].into(), ..NewJob::default() };
+    let send = |cluster: &mut Cluster| cluster.call(n1, Op::Submit(Submit::of(vec![job.clone()])), call).unwrap();
+
+    // The call is repeated in the same batch, while it is in the log, and after it was applied.
+    cluster.hold_disk(n2);
+    cluster.hold_disk(n3);
+    cluster.request(n1, submit()).unwrap();
+    let mut tickets = vec![send(&mut cluster), send(&mut cluster)];
+    cluster.run_for(30_000).unwrap();
+    tickets.push(send(&mut cluster));
+    let misused_early = cluster.call(n1, submit(), call).unwrap();
+    cluster.run_for(30_000).unwrap();
+    cluster.release_disk(n2);
+    cluster.release_disk(n3);
+    cluster.run_for(30_000).unwrap();
+    tickets.push(send(&mut cluster));
+    let misused_late = cluster.call(n1, submit(), call).unwrap();
+    cluster.run_for(30_000).unwrap();
+
+    let mut answers = BTreeMap::new();
+    for (_, event) in cluster.take_events() {
+        if let ClusterEvent::Answered(ticket, Some(Ok(applied))) = event {
+            answers.insert(ticket, applied);
+        }
+    }
+    let first = &answers[&tickets[0]];
+    assert!(matches!(first.reply, Reply::Submitted(Ok(_))), "{first:?}");
+    assert!(tickets.iter().all(|ticket| answers[ticket] == *first), "{answers:?}");
+    for ticket in [misused_early, misused_late] {
+        assert_eq!(answers[&ticket].reply, Reply::SessionRefused(SessionRefusal::Reused { session, seq: 1 }));
+    }
+    let log = cluster.replica(n1).unwrap().raft().log();
+    let logged_bytes: usize = log.range(first.index, log.last().0).iter().map(raftdeck_raft::Entry::weight_bytes).sum();
+    assert_eq!(logged_bytes / PAYLOAD_BYTES, 1);
+}

@@ -16,13 +16,15 @@
 //! - a write of the state database has a bound: when the changes in memory have reached it, the next entry waits for that write.
 
 mod admission;
+mod checked;
 mod proposals;
+mod repeats;
 mod sharing;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_machine::{Answer, Feature, LogFormat, Operation as _, Service};
+use raftdeck_machine::{Answer, Feature, LogFormat, Operation as _, Service, SessionCall};
 use raftdeck_raft::{
     Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
     Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
@@ -55,10 +57,10 @@ struct Held {
     messages: Vec<Envelope>,
 }
 
-/// The requests that wait for an entry, in the order of its calls.
+/// The requests that wait for an entry.
 #[derive(Clone, Debug)]
 struct Callers {
-    tickets: Vec<Option<Ticket>>,
+    tickets: repeats::Tickets,
     since_tick: u64,
 }
 
@@ -71,6 +73,8 @@ pub struct Replica {
     /// Requests that wait for their entry to be applied. There may be several at one index, from different terms: a
     /// leader may lose leadership and the end of its log, and be elected again.
     waiting: BTreeMap<(Index, Term), Callers>,
+    originals: BTreeMap<SessionCall, repeats::Original>,
+    checked: checked::CheckedCommands,
     /// Committed entries that wait for the next call, because this one has done a piece of work.
     unapplied: VecDeque<Entry>,
     /// The values that the first of them waits for.
@@ -133,6 +137,8 @@ impl Replica {
             raft,
             machine,
             waiting: BTreeMap::new(),
+            originals: BTreeMap::new(),
+            checked: checked::CheckedCommands::default(),
             unapplied: VecDeque::new(),
             awaited: Vec::new(),
             untaken_bytes: 0,
@@ -370,7 +376,7 @@ impl Replica {
         if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
             self.log_time.received(now_ms);
         }
-        if let Some(entry) = entries.iter().find(|entry| !Self::can_read(entry)) {
+        if let Some(entry) = entries.iter().find(|entry| !self.checked.check(entry)) {
             return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
         }
         if bootstrap::is_unchartered(self.group, &self.raft, &envelope) {
@@ -403,8 +409,8 @@ impl Replica {
     }
 
     /// Refuses requests.
-    fn refuse(&mut self, tickets: impl IntoIterator<Item = Option<Ticket>>, why: &Refused, effects: &mut Effects) {
-        for ticket in tickets.into_iter().flatten() {
+    fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, why: &Refused, effects: &mut Effects) {
+        for ticket in tickets {
             self.long_polls.ended(ticket);
             effects.replies.push((ticket, Err(why.clone())));
         }
@@ -445,8 +451,7 @@ impl Replica {
             && self.has_unapplied()
             && let Some(entry) = self.unapplied.pop_front()
         {
-            let command = if let EntryKind::Command(bytes) = &entry.kind { Some(Command::decode(bytes)) } else { None };
-            let command = command.transpose().expect("entries are checked when they arrive, and at the start");
+            let command = self.checked.take(&entry);
             self.awaited = command.as_ref().map(|command| self.machine.absent(command)).unwrap_or_default();
             if self.awaited.is_empty() {
                 self.apply(&entry, command.as_ref(), effects);
@@ -465,6 +470,7 @@ impl Replica {
         if self.raft.role() != RoleKind::Leader {
             self.tick_in_flight = None;
             self.long_polls.none_in_flight();
+            self.originals.clear();
         }
         if is_cut_off {
             self.give_up_waiting(|_| true, effects);
@@ -504,7 +510,10 @@ impl Replica {
 
     fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
         let index = entry.index;
-        self.untaken_bytes += entry.weight_bytes();
+        // Compressed payloads count at their full size, because the digest of a request reads them whole.
+        let calls = command.iter().flat_map(|command| &command.calls);
+        let new_jobs = calls.filter_map(|call| call.op.as_jobs()).flat_map(raftdeck_jobs::Op::new_jobs);
+        self.untaken_bytes += entry.weight_bytes().max(new_jobs.map(|job| job.payload.len()).sum());
         if self.tick_in_flight == Some(index) {
             self.tick_in_flight = None;
         }
@@ -520,10 +529,14 @@ impl Replica {
             let ((place, term), Callers { tickets, .. }) = first.remove_entry();
             assert_eq!(place, index, "a request was left behind at {place}");
             if term != entry.term {
-                self.refuse(tickets, &Refused::Superseded, effects);
+                self.refuse(tickets.into_all(), &Refused::Superseded, effects);
                 continue;
             }
-            for (ticket, Answer { index, reply }) in tickets.into_iter().zip(std::mem::take(&mut answers)) {
+            for (place, ticket) in tickets.repeats {
+                let Answer { index, reply } = answers[place].clone();
+                effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
+            }
+            for (ticket, Answer { index, reply }) in tickets.first.into_iter().zip(std::mem::take(&mut answers)) {
                 let Some(ticket) = ticket else { continue };
                 if !self.long_polls.waits_on(ticket, &reply, self.ticks) {
                     effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
@@ -536,6 +549,7 @@ impl Replica {
 
     /// The answer to each call of a command.
     fn apply_command(&mut self, index: Index, command: &Command, effects: &mut Effects) -> Vec<Answer<Reply>> {
+        self.forget_originals(command);
         let applied = self.machine.apply(index.0, command);
         let term = self.raft.term();
         effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));
@@ -551,7 +565,7 @@ impl Replica {
         let given_up = self
             .waiting
             .extract_if(.., |(_, term), callers| Some(*term) != leads_in && is_too_long(callers.since_tick));
-        let tickets: Vec<_> = given_up.flat_map(|(_, callers)| callers.tickets).collect();
+        let tickets: Vec<_> = given_up.flat_map(|(_, callers)| callers.tickets.into_all()).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
         self.changes.give_up(leads_in, is_too_long, &mut effects.answers);
         if leads_in.is_none() {
@@ -574,7 +588,7 @@ impl Replica {
         self.untaken_bytes = 0;
         self.raft.set_origin(self.machine.service().placement.origin());
         let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
-        let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets).collect();
+        let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets.into_all()).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
         self.changes.skip(index, &mut effects.answers);
         self.compaction.persisted = index;
@@ -676,7 +690,7 @@ impl Replica {
     /// How many calls are in the log and have no answer yet.
     #[must_use]
     pub fn calls_in_log(&self) -> usize {
-        self.waiting.values().map(|callers| callers.tickets.len()).sum()
+        self.waiting.values().map(|callers| callers.tickets.first.len() + callers.tickets.repeats.len()).sum()
     }
 
     /// How many requests have no answer yet.

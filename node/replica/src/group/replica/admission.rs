@@ -55,6 +55,9 @@ impl Replica {
         now_ms: u64,
         effects: &mut Effects,
     ) {
+        if self.follow_original(ticket, &call, proposals, now_ms, effects) {
+            return;
+        }
         let until_tick = self.ticks + wait_ticks;
         match self.admit(&mut call, proposals) {
             Err(refused) => effects.replies.push((ticket, Err(refused))),
@@ -89,14 +92,18 @@ impl Replica {
         if call.op.as_claim().is_some() {
             return if admitted == Ok(Admitted::ToLog) { Prediction::Ready } else { Prediction::Idle };
         }
-        // A session ends only with the next entry, and an idle group writes none.
-        let idle_ms = call.session.and_then(|call| machine.idle_ms(call.session));
-        let would_expire = idle_ms.is_some_and(|ms| ms + unix_ms.saturating_sub(machine.now_ms()) >= SESSION_TTL_MS);
+        let would_expire = call.session.is_some_and(|call| self.is_idle_for(call, SESSION_TTL_MS, unix_ms));
         if admitted.is_err() || would_expire || self.has_conflict(&call.op) {
             Prediction::Refused
         } else {
             Prediction::Ready
         }
+    }
+
+    /// Whether the session of a call has been idle for this long. It ends only with the next entry, and an idle group writes none.
+    pub(super) fn is_idle_for(&self, call: SessionCall, duration_ms: u64, unix_ms: u64) -> bool {
+        let unlogged_ms = unix_ms.saturating_sub(self.machine.now_ms());
+        self.machine.idle_ms(call.session).is_some_and(|idle_ms| idle_ms + unlogged_ms >= duration_ms)
     }
 
     /// Whether the state machine would refuse a submit.

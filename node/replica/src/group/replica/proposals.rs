@@ -4,7 +4,10 @@ use raftdeck_machine::{Feature, LogFormat, Operation as _, Service};
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
 use raftdeck_types::ordered::Collect as _;
 
-use super::{Callers, Replica};
+use super::{
+    Callers, Replica,
+    repeats::{Original, Tickets, repeatable},
+};
 use crate::group::{
     Call, Command, Op,
     effects::{Effects, Refused},
@@ -21,8 +24,7 @@ pub(crate) const COMMAND_FULL_BYTES: usize = 64 << 10;
 pub(super) struct Proposal {
     pub(super) command: Command,
     pub(super) weight_bytes: usize,
-    /// The request that waits for each call.
-    tickets: Vec<Option<Ticket>>,
+    pub(super) tickets: Tickets,
     /// The long polls among the calls.
     pub(super) polls: Vec<Call>,
 }
@@ -30,7 +32,7 @@ pub(super) struct Proposal {
 impl Proposal {
     fn new(stamp_ms: u64) -> Self {
         let command = Command { stamp_ms, elapsed_ms: None, calls: Vec::new() };
-        Self { command, weight_bytes: 0, tickets: Vec::new(), polls: Vec::new() }
+        Self { command, weight_bytes: 0, tickets: Tickets::default(), polls: Vec::new() }
     }
 
     /// Adds a call, for which [`Proposal::takes`] must hold.
@@ -40,11 +42,11 @@ impl Proposal {
             self.polls.push(call.clone());
         }
         self.command.calls.push(call);
-        self.tickets.push(ticket);
+        self.tickets.first.push(ticket);
     }
 
     fn takes(&self, op: &Op) -> bool {
-        let is_full = self.tickets.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
+        let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
         !is_full && self.command.takes(op)
     }
 
@@ -73,7 +75,7 @@ impl Replica {
     }
 
     /// The time stamp of an entry that is proposed now.
-    fn stamp_ms(&mut self, now_ms: u64) -> u64 {
+    pub(super) fn stamp_ms(&mut self, now_ms: u64) -> u64 {
         self.log_time.now(self.raft.membership(), now_ms).max(self.machine.now_ms())
     }
 
@@ -81,6 +83,9 @@ impl Replica {
     pub(super) fn join(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64, ticket: Option<Ticket>, call: Call) {
         if proposals.last().is_none_or(|last| !last.takes(&call.op)) {
             proposals.push(Proposal::new(self.stamp_ms(now_ms)));
+        }
+        if let Some(session) = repeatable(&call) {
+            self.originals.insert(session, Original::Proposed);
         }
         proposals.last_mut().expect("there is one now").add(call, ticket);
     }
@@ -179,8 +184,11 @@ impl Replica {
                     if proposal.is_tick() {
                         self.tick_in_flight = Some(index);
                     }
-                    let Proposal { tickets, polls, .. } = proposal;
-                    if tickets.iter().any(Option::is_some) {
+                    let Proposal { command, tickets, polls, .. } = proposal;
+                    for session in command.calls.iter().filter_map(repeatable) {
+                        self.originals.insert(session, Original::Logged(index));
+                    }
+                    if tickets.first.iter().any(Option::is_some) {
                         self.waiting.insert((index, term), Callers { tickets, since_tick: self.ticks });
                     }
                     if !polls.is_empty() {
@@ -193,6 +201,9 @@ impl Replica {
             Err(ProposeError::TooManyUncommitted { limit_bytes }) => Refused::Overloaded { limit_bytes },
             Err(ProposeError::Transferring { target }) => Refused::Transferring { target },
         };
-        self.refuse(proposals.into_iter().flat_map(|p| p.tickets), &refused, effects);
+        for proposal in proposals {
+            self.forget_originals(&proposal.command);
+            self.refuse(proposal.tickets.into_all(), &refused, effects);
+        }
     }
 }

@@ -1,0 +1,99 @@
+//! A follower decodes each entry when it arrives, to refuse one that it could not apply. It keeps the result for applying the entry,
+//! so the check costs no copy of its own.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raftdeck_raft::{Entry, EntryKind, Index};
+
+use crate::group::{Call, Command};
+
+/// Further commands are decoded again, as happens while a follower catches up.
+const KEPT_BYTES_MAX: usize = 2 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct CheckedCommands {
+    kept: BTreeMap<Index, Checked>,
+    kept_bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Checked {
+    encoded: Bytes,
+    command: Command,
+}
+
+impl Checked {
+    fn bytes(&self) -> usize {
+        self.encoded.len() + self.command.calls.len() * size_of::<Call>()
+    }
+}
+
+impl CheckedCommands {
+    /// Returns whether this release can apply an entry.
+    pub(super) fn check(&mut self, entry: &Entry) -> bool {
+        let EntryKind::Command(encoded) = &entry.kind else { return true };
+        let Ok(command) = Command::decode(encoded) else { return false };
+        let checked = Checked { encoded: encoded.clone(), command };
+        if self.kept_bytes + checked.bytes() <= KEPT_BYTES_MAX {
+            self.kept_bytes += checked.bytes();
+            if let Some(replaced) = self.kept.insert(entry.index, checked) {
+                self.kept_bytes -= replaced.bytes();
+            }
+        }
+        true
+    }
+
+    /// Returns the command of a committed entry, and forgets all up to it.
+    pub(super) fn take(&mut self, entry: &Entry) -> Option<Command> {
+        let EntryKind::Command(encoded) = &entry.kind else { return None };
+        while let Some(first) = self.kept.first_entry().filter(|first| *first.key() <= entry.index) {
+            let checked = first.remove();
+            self.kept_bytes -= checked.bytes();
+            // The core may have refused the checked entry, or replaced it.
+            if checked.encoded == *encoded {
+                return Some(checked.command);
+            }
+        }
+        Some(Command::decode(encoded).expect("entries are checked when they arrive, and at the start"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::{NewJob, Op, Submit};
+    use raftdeck_raft::Term;
+
+    use super::*;
+
+    fn submit(bytes: usize) -> Command {
+        Command::of(
+            1,
+            Op::Submit(Submit::of(vec![NewJob { payload: vec![1; bytes].into(), ..NewJob::default() }])),
+            None,
+        )
+    }
+
+    fn entry(index: u64, command: &Command) -> Entry {
+        Entry { index: Index(index), term: Term(1), kind: EntryKind::Command(command.encode()) }
+    }
+
+    #[test]
+    fn the_committed_entry_is_applied_whatever_was_checked_at_its_index() {
+        let mut commands = CheckedCommands::default();
+        assert!(commands.check(&entry(1, &submit(1))));
+        assert!(commands.check(&entry(1, &submit(2))));
+        assert_eq!(commands.take(&entry(1, &submit(1))), Some(submit(1)));
+        assert_eq!(commands.kept_bytes, 0);
+    }
+
+    #[test]
+    fn commands_beyond_the_bound_are_decoded_again() {
+        let mut commands = CheckedCommands::default();
+        let command = submit(KEPT_BYTES_MAX / 3);
+        assert!((1..=5).all(|index| commands.check(&entry(index, &command))));
+        assert_eq!(commands.kept.len(), 2);
+        assert_eq!(commands.take(&entry(5, &submit(7))), Some(submit(7)));
+        assert_eq!(commands.kept_bytes, 0);
+    }
+}
