@@ -131,6 +131,14 @@ pub struct ReplicaState {
     pub health: Health,
 }
 
+/// The part of [`ReplicaState`] that rarely changes. A task that watches it is not woken for each entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Leadership {
+    pub(crate) leads: bool,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) term: u64,
+}
+
 /// Why a request has no answer.
 #[derive(Clone, Debug, Error)]
 pub enum RequestError {
@@ -150,6 +158,7 @@ pub struct Handle {
     requests: mpsc::Sender<FromCaller>,
     peers: mpsc::Sender<FromPeer>,
     replica_state: watch::Receiver<ReplicaState>,
+    leadership: watch::Receiver<Leadership>,
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
     key_auth: watch::Receiver<Auth>,
@@ -346,6 +355,10 @@ impl Handle {
         self.replica_state.clone()
     }
 
+    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.clone()
+    }
+
     /// The users as this node knows them now. Do not hold them across an await.
     #[must_use]
     pub fn users(&self) -> watch::Ref<'_, Users> {
@@ -377,6 +390,7 @@ pub struct Inbox {
     pub(crate) requests: mpsc::Receiver<FromCaller>,
     pub(crate) peers: mpsc::Receiver<FromPeer>,
     pub(crate) replica_state: watch::Sender<ReplicaState>,
+    pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) revision: watch::Sender<i64>,
     pub(crate) users: watch::Sender<Users>,
     pub(crate) key_auth: watch::Sender<Auth>,
@@ -390,6 +404,7 @@ pub fn channel() -> (Handle, Inbox) {
     let (requests, requests_inbox) = mpsc::channel(REQUESTS_MAX);
     let (peers, peers_inbox) = mpsc::channel(MESSAGES_MAX);
     let (replica_state, state_sender) = watch::channel(ReplicaState::default());
+    let (leadership, leadership_outbox) = watch::channel(Leadership::default());
     let (revision, revision_outbox) = watch::channel(0);
     let (users, users_outbox) = watch::channel(Users::default());
     let (key_auth, key_auth_outbox) = watch::channel(Auth::default());
@@ -397,6 +412,7 @@ pub fn channel() -> (Handle, Inbox) {
         requests,
         peers,
         replica_state: state_sender,
+        leadership: leadership_outbox,
         revision: revision_outbox,
         users: users_outbox,
         key_auth: key_auth_outbox,
@@ -412,6 +428,7 @@ pub fn channel() -> (Handle, Inbox) {
             requests: requests_inbox,
             peers: peers_inbox,
             replica_state,
+            leadership,
             revision,
             users,
             key_auth,

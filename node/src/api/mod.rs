@@ -107,15 +107,15 @@ pub(crate) async fn serve(
 
 /// Reports the job service as healthy while this node knows a leader.
 async fn report_health(reporter: tonic_health::server::HealthReporter, context: Arc<NodeContext>) {
-    let mut replica_state = context.handle.replica_state();
+    let mut leadership = context.handle.leadership();
     loop {
-        let has_leader = replica_state.borrow_and_update().leader.is_some();
+        let has_leader = leadership.borrow_and_update().leader.is_some();
         if has_leader {
             reporter.set_serving::<JobsServer<JobsService>>().await;
         } else {
             reporter.set_not_serving::<JobsServer<JobsService>>().await;
         }
-        if replica_state.wait_for(|p| p.leader.is_some() != has_leader).await.is_err() {
+        if leadership.wait_for(|p| p.leader.is_some() != has_leader).await.is_err() {
             return;
         }
     }

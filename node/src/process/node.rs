@@ -252,7 +252,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     task::spawn(sampler::run(groups.iter().map(|group| Arc::clone(&group.context)).collect()));
     let boot_id = observer.boot_id().to_owned();
     let unknown = UnknownStreams::default();
-    let report = service_manager::report(handle.replica_state(), Arc::clone(&book));
+    let report = service_manager::report(handle.leadership(), Arc::clone(&book));
     let receiver = Receiver { me, boot_id, book, links, handles: Arc::clone(&handles), unknown };
     let mut peer_service = task::spawn(transport::serve(peer_listener, tls.clone(), receiver));
     if let Some(tls) = tls.clone() {

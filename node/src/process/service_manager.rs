@@ -15,20 +15,20 @@ use raftdeck_shared::system;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::handle::{Handle, ReplicaState};
+use crate::handle::{Handle, Leadership};
 
 /// Reports that the node is ready, and from then on which node leads.
-pub(crate) async fn report(mut replica_state: watch::Receiver<ReplicaState>, book: Arc<AddressBook>) {
+pub(crate) async fn report(mut leadership: watch::Receiver<Leadership>, book: Arc<AddressBook>) {
     notify("READY=1");
     loop {
-        let ReplicaState { leads, leader, .. } = *replica_state.borrow_and_update();
+        let Leadership { leads, leader, .. } = *leadership.borrow_and_update();
         let status = match leader {
             _ if leads => "Leads".to_owned(),
             Some(leader) => format!("Follows {}", book.name_of(leader)),
             None => "Knows no leader".to_owned(),
         };
         notify(&format!("STATUS={status}"));
-        if replica_state.wait_for(|now| (now.leads, now.leader) != (leads, leader)).await.is_err() {
+        if leadership.wait_for(|now| (now.leads, now.leader) != (leads, leader)).await.is_err() {
             return;
         }
     }

@@ -16,12 +16,10 @@ const SURVEY_EVERY: Duration = Duration::from_millis(200);
 
 /// Ends with the node. `context` is that of group 1.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut replica_state = context.handle.replica_state();
-    while let Ok(term) =
-        replica_state.wait_for(|replica_state| replica_state.leads).await.map(|replica_state| replica_state.term)
-    {
+    let mut leadership = context.handle.leadership();
+    while let Ok(term) = leadership.wait_for(|leadership| leadership.leads).await.map(|leadership| leadership.term) {
         tokio::select! {
-            _ = replica_state.wait_for(|replica_state| !replica_state.leads || replica_state.term != term) => {}
+            _ = leadership.wait_for(|leadership| !leadership.leads || leadership.term != term) => {}
             () = lead(&context) => return,
         }
     }

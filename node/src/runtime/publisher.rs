@@ -18,7 +18,7 @@ use tracing::{error, info, warn};
 
 use super::setup::Setup;
 use crate::{
-    handle::{Inbox, ReplicaState},
+    handle::{Inbox, Leadership, ReplicaState},
     journal::gaps::Gaps,
     net::transport::Outbox,
 };
@@ -95,6 +95,8 @@ impl Publisher {
             }
             std::mem::replace(known, state) != state
         });
+        let leadership = Leadership { leads, leader: state.leader, term: state.term };
+        inbox.leadership.send_if_modified(|known| std::mem::replace(known, leadership) != leadership);
     }
 
     pub(super) fn count(&self, response: &Response) {

@@ -538,13 +538,13 @@ impl Store {
 
     /// Waits until there was no leader for some time.
     pub(super) async fn leader_lost(&self) {
-        let mut replica_state = self.handle().replica_state();
+        let mut leadership = self.handle().leadership();
         loop {
-            if replica_state.wait_for(|replica_state| replica_state.leader.is_none()).await.is_err() {
+            if leadership.wait_for(|leadership| leadership.leader.is_none()).await.is_err() {
                 return; // The node stops.
             }
             tokio::select! {
-                _ = replica_state.wait_for(|replica_state| replica_state.leader.is_some()) => {}
+                _ = leadership.wait_for(|leadership| leadership.leader.is_some()) => {}
                 () = sleep(self.context.limit(NO_LEADER_MAX)) => return,
             }
         }

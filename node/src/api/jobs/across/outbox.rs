@@ -29,6 +29,7 @@ impl Outbox {
     /// Sends the parcels of this group whenever this node leads it. Ends with the node.
     pub(crate) async fn send_forever(self) {
         let mut replica_state = self.group.handle().replica_state();
+        let mut leadership = self.group.handle().leadership();
         let started = Instant::now();
         let groups = self.group.group_count() as u64;
         let mut deliveries = FuturesUnordered::new();
@@ -43,9 +44,8 @@ impl Outbox {
             }
             let changed = async {
                 let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
-                let leads = replica_state
-                    .has_changed()
-                    .and(replica_state.wait_for(|replica_state| replica_state.leads).await.map(drop));
+                let leads =
+                    replica_state.has_changed().and(leadership.wait_for(|leadership| leadership.leads).await.map(drop));
                 sleep(LOOK_AFTER).await;
                 leads
             };

@@ -15,8 +15,8 @@ const EVERY: Duration = Duration::from_secs(2);
 pub(crate) async fn trim_forever(forwarder: Forwarder) {
     let context = &forwarder.router.first().context;
     let mut needs_warning = context.cluster.jobs.keep_finished_per.is_none();
-    let mut replica_state = context.handle.replica_state();
-    while replica_state.has_changed().is_ok() && replica_state.wait_for(|state| state.leads).await.is_ok() {
+    let mut leadership = context.handle.leadership();
+    while leadership.has_changed().is_ok() && leadership.wait_for(|state| state.leads).await.is_ok() {
         sleep(EVERY).await;
         if retention::trim(&forwarder).await.unwrap_or(false) && std::mem::take(&mut needs_warning) {
             let keep = context.retention().keep_finished;
