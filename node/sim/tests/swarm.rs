@@ -47,6 +47,15 @@ fn a_seed_keeps_serving_with_a_slow_disk_at_the_preferred_leader() {
     assert!(outcome.counts.faults.contains_key("lasting-slow-disk"), "{:?}", outcome.counts);
 }
 
+/// The follower's next append would take more than its whole state, and the snapshot after the purge much less.
+#[test]
+fn a_follower_with_a_small_state_returns_after_a_purge() {
+    let options = SwarmOptions { seconds: 1, nodes: None, groups: 1, only: None, transcript: false };
+    let outcome = run_seed(86_200_012, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --seed 86200012 --seconds 1");
+    assert!(outcome.counts.faults.contains_key("outgrown-disk"), "{:?}", outcome.counts);
+}
+
 /// A leader with a corrupt disk cannot give a claimed job back, which costs the job an attempt.
 #[test]
 fn a_claim_whose_unreadable_jobs_stay_leased_has_an_unknown_outcome() {

@@ -120,11 +120,13 @@ impl Floor {
         true
     }
 
-    /// Asks for a snapshot of this size, if the entries do not fit but it does: beside the state, or with them in its place.
+    /// Asks for a snapshot of this size, if the entries do not fit but it does: beside the state, or with a margin in its place.
     pub(super) fn compare_sizes(&self, cx: &mut Context, snapshot_bytes: u64) {
         let Some(Declined { needed_bytes, .. }) = self.declined else { return };
         let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + cx.state_size.file_bytes, ..cx.disk };
-        let helps = cx.disk.has_room_for(snapshot_bytes) || without_state.has_room_for(snapshot_bytes + needed_bytes);
+        // The margin keeps a state from being exchanged for one of the same size. An append may be larger than the whole state.
+        let margin_bytes = needed_bytes.min(cx.state_size.file_bytes / 4);
+        let helps = cx.disk.has_room_for(snapshot_bytes) || without_state.has_room_for(snapshot_bytes + margin_bytes);
         if helps && !cx.disk.has_room_for(needed_bytes) {
             cx.inputs.push(Input::PreferSnapshot);
         }
