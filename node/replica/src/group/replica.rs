@@ -50,6 +50,9 @@ use super::{
     reads::Reads,
 };
 
+/// The digest of a request decompresses its payloads, so a small entry can be much work. A step ends after this many such bytes.
+const STEP_EXPANDED_BYTES_MAX: usize = 16 << 20;
+
 /// Messages that may leave when write `after` is on disk.
 #[derive(Clone, Debug)]
 struct Held {
@@ -447,13 +450,16 @@ impl Replica {
         }
         self.unapplied.extend(output.committed);
         let pieces = self.machine.service().pieces_done();
+        let mut expanded_bytes = 0;
         while self.machine.service().pieces_done() == pieces
+            && expanded_bytes < STEP_EXPANDED_BYTES_MAX
             && self.has_unapplied()
             && let Some(entry) = self.unapplied.pop_front()
         {
             let command = self.checked.take(&entry);
             self.awaited = command.as_ref().map(|command| self.machine.absent(command)).unwrap_or_default();
             if self.awaited.is_empty() {
+                expanded_bytes += command.as_ref().map_or(0, expanded_size);
                 self.apply(&entry, command.as_ref(), effects);
             } else {
                 self.unapplied.push_front(entry);
@@ -510,10 +516,7 @@ impl Replica {
 
     fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
         let index = entry.index;
-        // Compressed payloads count at their full size, because the digest of a request reads them whole.
-        let calls = command.iter().flat_map(|command| &command.calls);
-        let new_jobs = calls.filter_map(|call| call.op.as_jobs()).flat_map(raftdeck_jobs::Op::new_jobs);
-        self.untaken_bytes += entry.weight_bytes().max(new_jobs.map(|job| job.payload.len()).sum());
+        self.untaken_bytes += entry.weight_bytes();
         if self.tick_in_flight == Some(index) {
             self.tick_in_flight = None;
         }
@@ -753,6 +756,12 @@ impl Replica {
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
+}
+
+/// The original size of the compressed payloads in a command.
+fn expanded_size(command: &Command) -> usize {
+    let new_jobs = command.calls.iter().filter_map(|call| call.op.as_jobs()).flat_map(raftdeck_jobs::Op::new_jobs);
+    new_jobs.filter(|job| job.payload.is_compressed()).map(|job| job.payload.len()).sum()
 }
 
 /// What a message says about the state machine of its sender.

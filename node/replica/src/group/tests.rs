@@ -399,3 +399,14 @@ fn a_feature_is_supported_once_every_member_has_said_so() {
     replica.peer_reads(no_member, LogFormat::default());
     assert_eq!(replica.support(Feature::MaxWait), Support::All);
 }
+
+#[test]
+fn small_entries_with_large_payloads_are_applied_in_steps() {
+    let Group(mut replica) = Group::new();
+    let mut op = Op::Submit(Submit::of(vec![NewJob { payload: vec![0; 1 << 20].into(), ..NewJob::default() }]));
+    op.compress_payloads();
+    let write = replica.handle(0, (1..=20).map(|n| Input::Request(Ticket(n), Call::of(op.clone())))).write.unwrap();
+    assert_eq!(replica.handle(0, [Input::Persisted(write.seq)]).replies.len(), 16);
+    assert!(replica.has_unapplied() && !replica.is_state_behind());
+    assert_eq!(replica.handle(0, []).replies.len(), 4);
+}
