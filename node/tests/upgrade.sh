@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Upgrades a cluster node by node, while jobs are submitted and run: none may be lost, and no call may fail.
+# Upgrades a cluster node by node, while jobs are submitted and run: none may be lost, no payload may change, and no call may fail.
 #   node/tests/upgrade.sh OLD NEW      # the `raftdeck-node` of both releases; `raftdeck` is beside the new one
 # With a third argument, --same-format, the old release reads all operations of the new one.
 set -euo pipefail
@@ -20,9 +20,37 @@ expect() {
     for pid in $(raftdeck status --json | grep -o '"pid":[0-9]*' | cut -d: -f2); do cmp "/proc/$pid/exe" "$1"; done
 }
 
+# Submits text and noise until the load ends, and keeps each payload under the id of its job. The jobs wait in a paused queue.
+submit_payloads() {
+    local kind id
+    while kill -0 "$load" 2>/dev/null; do
+        seq -f "line %g of $RANDOM" 800 >"$work/text"
+        head -c 16384 /dev/urandom >"$work/noise"
+        for kind in text noise; do
+            id=$(raftdeck submit echo --queue payloads --file "$work/$kind" --json | grep -o '"id":[0-9]*' | cut -d: -f2)
+            mv "$work/$kind" "$work/payloads/$id"
+        done
+        sleep 0.5
+    done
+}
+
+# The handler `echo` returns what its worker got, up to 16 KiB.
+check_payloads() {
+    local file deadline=$((SECONDS + 120))
+    raftdeck resume payloads
+    for file in "$work"/payloads/*; do
+        raftdeck job "${file##*/}" --payload | cmp - "$file"
+        until raftdeck job "${file##*/}" --output | cmp --silent - "$file"; do
+            ((SECONDS < deadline)) || { echo "job ${file##*/} has not returned its payload"; exit 1; }
+            sleep 0.1
+        done
+    done
+    echo "$(find "$work/payloads" -type f | wc -l) payloads are unchanged"
+}
+
 cp "$old" "$RAFTDECK_NODE_PROGRAM"
 # The cluster file has only what both releases know.
-mkdir "$work/cluster"
+mkdir "$work/cluster" "$work/payloads"
 port=$((17000 + RANDOM % 14000))
 {
     echo "cluster_id = 'upgrade'"
@@ -34,6 +62,9 @@ raftdeck up --bg
 expect "$old"
 raftdeck load --rate 50 --for "${SECONDS_OF_LOAD:-30}s" --json >"$work/load" &
 load=$!
+raftdeck pause payloads
+submit_payloads &
+payloads=$!
 deadline=$((SECONDS + 30))
 until [ -s "$work/load" ]; do
     kill -0 $load
@@ -69,6 +100,8 @@ raftdeck limit mail --running 1
 kill -0 $load || { echo "the load ended before the upgrade"; exit 1; }
 wait $load || { tail -3 "$work/load"; exit 1; }
 tail -1 "$work/load"
+wait $payloads
+check_payloads
 raftdeck logs --lines 10000 >"$work/logs"
 if grep differs "$work/logs"; then exit 1; fi
 raftdeck status

@@ -1,11 +1,12 @@
-"""Each release's node, started on today's data, exits and leaves every file as it was."""
+"""The way back: an older node refuses today's data, and returns to a partly upgraded cluster without it."""
 
 import re
+import shutil
 import subprocess
 
 import pytest
-from local_cluster import TIMEOUT
-from releases import SELECTED, programs
+from local_cluster import TIMEOUT, Cluster, until
+from releases import RECORDED, SELECTED, each_number_of_groups, programs, since
 
 
 def contents(folder):
@@ -38,3 +39,49 @@ def test_an_older_node_refuses_newer_data(own_cluster, release, groups, end):
     after = contents(cluster.folder)
     assert not [file for file in before | after if before.get(file, b"") != after.get(file, b"")]
     assert cluster.up().json("job", str(job))["payload"] == "kept"
+
+
+def wait_until_whole(cluster):
+    def is_whole():
+        status = cluster.status()
+        groups = status.get("groups", [])
+        return all(group["state"] == "ok" for group in groups) and "3 of 3 voters" in cluster.call("status").stdout
+
+    until(is_whole)
+
+
+@pytest.mark.parametrize("release", since(RECORDED[-1]))
+@each_number_of_groups
+def test_upgraded_nodes_go_back_with_empty_directories(own_cluster, release, groups):
+    new = own_cluster
+    old = Cluster(new.folder, programs(release)).up("--nodes", "3", "--groups", groups, "--enable-faults")
+    payloads = {}
+
+    def submit():
+        for queue in "abcdef":
+            payload = f"job {len(payloads)} " * 500
+            payloads[new.json("submit", "echo", payload, "--queue", queue, "--delay", "1h")["id"]] = payload
+
+    submit()
+    for name in ["n1", "n2"]:
+        new.run("kill", name)
+        wait_until_whole(new.up())
+    # The first node that goes back gets a snapshot of the new release.
+    until(lambda: new.call("transfer", "n2").returncode == 0)
+    submit()
+    new.run("snapshot", "n2")
+
+    file = new.folder / "cluster.toml"
+    for number in [1, 2]:
+        name = f"n{number}"
+        file.write_text(file.read_text().replace(f"\nid = {number}\n", f"\nid = {number}\njoins = true\n"))
+        new.run("kill", name)
+        shutil.rmtree(new.folder / name)
+        submit()
+        old.up()
+        wait_until_whole(new)
+    assert {node["version"] for node in new.status()["nodes"]} == {release}
+
+    new.run("kill", "n3")
+    submit()
+    assert {job: new.json("job", str(job))["payload"] for job in payloads} == payloads
