@@ -56,6 +56,16 @@ fn a_follower_with_a_small_state_returns_after_a_purge() {
     assert!(outcome.counts.faults.contains_key("outgrown-disk"), "{:?}", outcome.counts);
 }
 
+/// Several large appends arrive together, right after a snapshot.
+#[test]
+#[ignore = "half a minute"]
+fn a_follower_with_several_groups_does_not_fill_its_disk() {
+    let options = SwarmOptions { seconds: 1, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    let outcome = run_seed(86_300_076, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed 86300076 --seconds 1");
+    assert!(outcome.counts.faults.contains_key("outgrown-disk"), "{:?}", outcome.counts);
+}
+
 /// A leader with a corrupt disk cannot give a claimed job back, which costs the job an attempt.
 #[test]
 fn a_claim_whose_unreadable_jobs_stay_leased_has_an_unknown_outcome() {

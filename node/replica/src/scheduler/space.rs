@@ -16,7 +16,7 @@ use std::sync::{
 };
 
 use raftdeck_machine::Operation as _;
-use raftdeck_raft::{Append, Entry, EntryKind, Index};
+use raftdeck_raft::{Append, Body, Entry, EntryKind, Index};
 use raftdeck_shared::wire::DiskSpace;
 use tracing::warn;
 
@@ -25,6 +25,9 @@ use crate::group::{Command, Input};
 
 /// So many snapshots that need no turn fit below the limit: twice the most groups of a node.
 const SMALL_SNAPSHOTS: u64 = 128;
+
+/// With this much room, a follower does not add up what its appends will take.
+const PLENTY_BYTES: u64 = 256 << 20;
 
 /// Admits the snapshots of all groups of a node. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +76,7 @@ struct Declined {
 impl Floor {
     /// Whether an append is to be treated as lost.
     pub(super) fn declines(&mut self, cx: &mut Context, append: &Append) -> bool {
-        let has_plenty = cx.disk.free_bytes / 2 >= cx.disk.limit_bytes;
+        let has_plenty = cx.disk.limit_bytes == 0 || cx.disk.has_room_for(PLENTY_BYTES);
         if has_plenty || cx.disk.has_room_for(needed_bytes(cx, append)) {
             self.declined = None;
             return false;
@@ -120,12 +123,13 @@ impl Floor {
         true
     }
 
-    /// Asks for a snapshot of this size, if the entries do not fit but it does: beside the state, or with a margin in its place.
+    /// Asks for a snapshot of this size, if the entries do not fit but it does: beside the state, or with them in its place.
     pub(super) fn compare_sizes(&self, cx: &mut Context, snapshot_bytes: u64) {
         let Some(Declined { needed_bytes, .. }) = self.declined else { return };
         let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + cx.state_size.file_bytes, ..cx.disk };
-        // The margin keeps a state from being exchanged for one of the same size. An append may be larger than the whole state.
-        let margin_bytes = needed_bytes.min(cx.state_size.file_bytes / 4);
+        // An append may be larger than the whole state, so it is also enough that the leader's state is clearly smaller.
+        let has_shrunk = snapshot_bytes <= cx.state_size.file_bytes / 4 * 3;
+        let margin_bytes = if has_shrunk { 0 } else { needed_bytes };
         let helps = cx.disk.has_room_for(snapshot_bytes) || without_state.has_room_for(snapshot_bytes + margin_bytes);
         if helps && !cx.disk.has_room_for(needed_bytes) {
             cx.inputs.push(Input::PreferSnapshot);
@@ -137,11 +141,19 @@ impl Floor {
     }
 }
 
-/// What an append, and the entries that the state database does not have yet, will take: each is written to a database and to its write-ahead log.
+/// What the appends of this round, and the entries that the state database does not have yet, will take: each is written to a database and to its write-ahead log.
 fn needed_bytes(cx: &Context, append: &Append) -> u64 {
     let log = cx.raft().log();
     let weigh = |entries: &[Entry]| entries.iter().map(Entry::weight_bytes).sum::<usize>() as u64;
-    2 * weigh(log.range(cx.persisted.next(), log.last().0)) + 4 * weigh(&append.entries)
+    let mut incoming_bytes = weigh(&append.entries);
+    for input in &cx.inputs {
+        if let Input::Message(envelope) = input
+            && let Body::Append(earlier) = &envelope.body
+        {
+            incoming_bytes += weigh(&earlier.entries);
+        }
+    }
+    2 * weigh(log.range(cx.persisted.next(), log.last().0)) + 4 * incoming_bytes
 }
 
 fn adds_data(entry: &Entry) -> bool {
