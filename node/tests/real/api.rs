@@ -350,7 +350,7 @@ async fn a_range_of_the_log_comes_in_replies_of_bounded_size() {
     let client = node.client();
     let mut admin = node.admin().max_decoding_message_size(API_MESSAGE_BYTES_MAX);
     // A bulk is one entry. This one exceeds the limit of a reply, so it comes alone.
-    let large = wire::NewJob { payload: vec![7; 1 << 20].into(), ..job("echo", "") };
+    let large = wire::NewJob { payload: raftdeck_test_support::noise(1 << 20).into(), ..job("echo", "") };
     let bulk = client.submit_bulk(vec![large.clone(); 4], TIMEOUT).await.unwrap()[0].index;
     for _ in 0..3 {
         client.submit(large.clone(), TIMEOUT).await.unwrap();

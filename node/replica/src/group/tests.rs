@@ -403,7 +403,11 @@ fn a_feature_is_supported_once_every_member_has_said_so() {
 #[test]
 fn small_entries_with_large_payloads_are_applied_in_steps() {
     let Group(mut replica) = Group::new();
-    let mut op = Op::Submit(Submit::of(vec![NewJob { payload: vec![0; 1 << 20].into(), ..NewJob::default() }]));
+    let mut op = Op::Submit(Submit::of(vec![NewJob {
+        handler: "echo".into(),
+        payload: vec![0; 1 << 20].into(),
+        ..NewJob::default()
+    }]));
     op.compress_payloads();
     let write = replica.handle(0, (1..=20).map(|n| Input::Request(Ticket(n), Call::of(op.clone())))).write.unwrap();
     assert_eq!(replica.handle(0, [Input::Persisted(write.seq)]).replies.len(), 16);

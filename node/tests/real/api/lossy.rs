@@ -70,7 +70,7 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
     proxy.lose_next_reply();
     let submitted = client.submit(job("echo", "x"), TIMEOUT).await.unwrap();
     let sent = entries(&node, "submit 1 job").await;
-    assert_eq!(sent.len(), 2, "the call is twice in the log");
+    assert_eq!(sent.len(), 1, "the repeated call does not enter the log");
     assert_eq!(
         (submitted.id, submitted.index, submitted.duplicate),
         (1, sent[0], false),
@@ -109,7 +109,7 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
     proxy.lose_next_reply();
     let cancelled = client.cancel(JobId(3), TIMEOUT).await.unwrap();
     let sent = entries(&node, "cancel job 3").await;
-    assert_eq!((cancelled.state(), cancelled.index, sent.len()), (JobState::Cancelled, sent[0], 2));
+    assert_eq!((cancelled.state(), cancelled.index, sent.len()), (JobState::Cancelled, sent[0], 1));
 
     // A second attempt that finds no jobs gets those of the first.
     let last = client.submit(job("echo", "last"), TIMEOUT).await.unwrap();
