@@ -60,7 +60,7 @@ impl Distance {
 
     /// Whether a peer has answered enough pings, and says that its links to a majority are fast.
     pub(super) fn is_near_majority(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|peer| peer.is_near_majority && peer.round_trip_ms().is_some())
+        self.peers.get(&peer).is_some_and(|peer| peer.is_near_majority && peer.round_trip_ms(SAMPLES).is_some())
     }
 
     pub(super) fn supervise(&mut self, cx: &mut Context) {
@@ -75,7 +75,9 @@ impl Distance {
         let limit_ms = if self.is_distant() { fast_ms(cx) } else { slow_ms(cx) };
         let suspects = cx.now_ms < self.suspects_until_ms;
         let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
-        let seems_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms);
+        // A voter that has just come back has few samples. That is no reason to give up the lead, nor enough to claim it again.
+        let samples_min = if self.is_distant() { SAMPLES } else { 1 };
+        let seems_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms, samples_min);
         self.distant_rounds = if seems_distant { self.distant_rounds + 1 } else { 0 };
         if seems_distant {
             self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
@@ -94,7 +96,7 @@ impl Distance {
         if wants_comparison {
             self.helps_until_ms = cx.now_ms + PING_FOR_MS;
         }
-        let is_near_majority = self.reaches_majority(cx, fast_ms(cx));
+        let is_near_majority = self.reaches_majority(cx, fast_ms(cx), SAMPLES);
         cx.send(peer, &Message::Pong { sent_ms, is_near_majority });
     }
 
@@ -129,17 +131,18 @@ impl Distance {
         }
     }
 
-    fn reaches_majority(&self, cx: &Context, limit_ms: u64) -> bool {
-        let is_near = |voter| self.peers.get(&voter).and_then(Peer::round_trip_ms).is_some_and(|ms| ms <= limit_ms);
+    fn reaches_majority(&self, cx: &Context, limit_ms: u64, samples_min: usize) -> bool {
+        let round_trip_ms = |voter| self.peers.get(&voter)?.round_trip_ms(samples_min);
+        let is_near = |voter| round_trip_ms(voter).is_some_and(|ms| ms <= limit_ms);
         cx.raft().membership().majority_of(|voter| voter == cx.raft().id() || is_near(voter))
     }
 }
 
 impl Peer {
-    fn round_trip_ms(&self) -> Option<u64> {
+    fn round_trip_ms(&self, samples_min: usize) -> Option<u64> {
         let mut sorted = Vec::from_iter(self.samples_ms.iter().copied());
         sorted.sort_unstable();
-        (sorted.len() == SAMPLES).then(|| sorted[SAMPLES / 2])
+        (sorted.len() >= samples_min).then(|| sorted[sorted.len() / 2])
     }
 }
 
