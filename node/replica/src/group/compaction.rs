@@ -49,7 +49,8 @@ pub struct LogCompaction {
     pub warm_bytes: u64,
     /// The state database is *behind* when its next write would have this many bytes. At twice as many, no entry is applied.
     pub behind_bytes: usize,
-    /// A write of the state database deletes at most so many bytes more than the jobs have that just finished.
+    /// A write of the state database deletes at most so many bytes more than the jobs have that just finished. This also
+    /// bounds what it writes to return free pages.
     pub deleted_bytes_max: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,

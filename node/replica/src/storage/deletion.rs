@@ -156,7 +156,7 @@ pub(super) fn step(
 ) -> rusqlite::Result<Step> {
     // SQLite searches its whole list of free pages for each page that it returns. With a gigabyte in that list, a step would take
     // seconds. So a large deletion waits until the pages of its last step are returned.
-    let has_shrunk_first = free_pages(tx)? > SPARE_PAGES && shrink(tx, returns_all)?;
+    let has_shrunk_first = free_pages(tx)? > SPARE_PAGES && shrink(tx, returns_all, bytes_max)?;
     let is_shrinking_behind = has_shrunk_first && free_pages(tx)? > SPARE_PAGES;
     let mut budget = Budget { jobs: STEP_JOBS, bytes: if is_shrinking_behind { 0 } else { bytes_max } };
     for job in written.iter().filter(|job| job.state.is_final()) {
@@ -168,7 +168,7 @@ pub(super) fn step(
     has_more |= !continue_expiries(tx, budget)?;
     has_more |= !delete_by_own_rules(tx, keep, meta, budget)?;
     has_more |= dependents::continue_backlog(tx)?;
-    let has_shrunk = has_shrunk_first || shrink(tx, returns_all)?;
+    let has_shrunk = has_shrunk_first || shrink(tx, returns_all, bytes_max)?;
     Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
 }
 
@@ -384,12 +384,14 @@ pub(super) fn deleted(db: &impl Database) -> rusqlite::Result<(u64, u64)> {
 
 /// Returns free pages to the file system beyond those that the next jobs need, or `all`. A
 /// database of an earlier release cannot do that: its free pages wait for the next jobs.
-fn shrink(tx: &Transaction<'_>, all: bool) -> rusqlite::Result<bool> {
+fn shrink(tx: &Transaction<'_>, all: bool, bytes_max: usize) -> rusqlite::Result<bool> {
     let free = free_pages(tx)?;
     let is_due = free > if all { 0 } else { SPARE_PAGES };
     if is_due {
         let step_pages = if all { STEP_PAGES_ON_LOW_DISK } else { STEP_PAGES };
-        vacuum(tx, step_pages.into())?;
+        // Moving a page writes two: the page, and the one that points to it.
+        let pages_max = bytes_max / (2 * tx.value::<u32>("pragma page_size")? as usize);
+        vacuum(tx, i64::try_from(pages_max).unwrap_or(i64::MAX).clamp(1, step_pages.into()))?;
     }
     Ok(is_due && free_pages(tx)? < free)
 }
