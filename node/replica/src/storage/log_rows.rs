@@ -22,8 +22,10 @@ const SWEPT_BYTES_MAX: u64 = 2 << 20;
 /// The same with one group. Only the archive of an earlier process leaves more at once.
 const RETIRED_BYTES_MAX: u64 = 48 << 20;
 
-/// Free pages are kept for the next entries, up to the size of the logs or this much.
+/// Free pages are kept for the next entries, up to this much or this share of the logs. The share is what the largest step
+/// of a compaction frees.
 const FREE_BYTES_KEPT: u64 = 2 << 20;
+const FREE_SHARE_KEPT: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
@@ -140,7 +142,7 @@ impl Rows {
         let page_bytes = u64::from(tx.value::<u32>("pragma page_size")?);
         let free_pages = || tx.value::<u32>("pragma freelist_count").map(u64::from);
         let free_bytes = free_pages()? * page_bytes;
-        let surplus = free_bytes.saturating_sub(self.live_bytes.max(FREE_BYTES_KEPT));
+        let surplus = free_bytes.saturating_sub((self.live_bytes / FREE_SHARE_KEPT).max(FREE_BYTES_KEPT));
         let pages = surplus.min(bytes_max) / page_bytes;
         if pages == 0 {
             return Ok(0);
