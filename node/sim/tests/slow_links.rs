@@ -1,9 +1,11 @@
 //! Links that are slow, but deliver often enough that no election timeout ends.
 
+use bytes::Bytes;
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::NodeId;
+use raftdeck_replica::group::Change;
 use raftdeck_scenario::messages::{Arrival, Traffic};
-use raftdeck_sim::{Cluster, Options};
+use raftdeck_sim::{Cluster, Options, Steer};
 
 /// A slow link delivers at this interval, which is below the shortest election timeout.
 const STEP_US: u64 = 250_000;
@@ -104,5 +106,20 @@ fn a_leader_stays_if_its_link_is_slow_only_for_a_moment() {
     let (mut cluster, leader) = elect(3);
     load(&mut cluster, &[leader], 8);
     load(&mut cluster, &[], 32);
+    assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn a_leader_stays_while_it_measures_a_voter_that_its_majority_now_needs() {
+    let (mut cluster, leader) = elect(3);
+    // Slow commits start the pings.
+    load(&mut cluster, &[leader], 8);
+    cluster.cut(leader, NodeId(leader.0 % 3 + 1));
+    load(&mut cluster, &[], 16);
+    let node = NodeId(4);
+    cluster.join(node).unwrap();
+    cluster.steer(leader, Steer::Change(Change::Add { node, address: Bytes::new(), promote: true })).unwrap();
+    load(&mut cluster, &[], 20);
+    assert!(cluster.replica(leader).unwrap().raft().membership().is_voter(node));
     assert_eq!(cluster.leader(), Some(leader));
 }

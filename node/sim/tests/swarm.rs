@@ -56,6 +56,15 @@ fn a_follower_with_a_small_state_returns_after_a_purge() {
     assert!(outcome.counts.faults.contains_key("outgrown-disk"), "{:?}", outcome.counts);
 }
 
+/// The leader purges jobs, and returns all free pages for a follower whose disk is full.
+#[test]
+fn a_write_that_deletes_and_shrinks_stays_within_its_bound() {
+    let options = SwarmOptions { seconds: 1, nodes: None, groups: 1, only: None, transcript: false };
+    let outcome = run_seed(86_900_056, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --seed 86900056 --seconds 1");
+    assert!(outcome.counts.faults.contains_key("lasting-full-disk"), "{:?}", outcome.counts);
+}
+
 /// Several large appends arrive together, right after a snapshot.
 #[test]
 #[ignore = "half a minute"]

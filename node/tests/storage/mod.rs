@@ -47,6 +47,25 @@ fn the_log_survives_a_restart() {
 }
 
 #[test]
+fn the_log_file_returns_the_space_of_its_archive() {
+    const ENTRY_BYTES: u64 = 100_000;
+    const LIVE_ENTRIES: u64 = 100;
+    const LAST: u64 = 3 * LIVE_ENTRIES;
+    let home = Home::in_memory();
+    let mut opened = home.open();
+    let kind = EntryKind::Command(vec![7; usize::try_from(ENTRY_BYTES).unwrap()].into());
+    let large = (1..=LAST).map(|index| Entry { kind: kind.clone(), ..entry(index, 3) });
+    append(&mut opened, &[write(3, large.collect(), 1)]);
+    for archived in (0..=200).rev().step_by(10) {
+        let start = Some(start(LAST - LIVE_ENTRIES, 3));
+        append(&mut opened, &[Write { start, archived, ..write(3, vec![], LAST + 1) }]);
+    }
+    drop(opened);
+    let file_bytes = fs::metadata(home.data().join("log.db")).unwrap().len();
+    assert!(file_bytes < LIVE_ENTRIES * ENTRY_BYTES * 4 / 3, "{file_bytes}");
+}
+
+#[test]
 fn a_compacted_log_survives_a_restart() {
     let (home, mut opened) = with_entries(20);
     persist(&mut opened, 12, 3);
