@@ -65,6 +65,15 @@ fn a_write_that_deletes_and_shrinks_stays_within_its_bound() {
     assert!(outcome.counts.faults.contains_key("lasting-full-disk"), "{:?}", outcome.counts);
 }
 
+/// A voter hears the leader of a recovered group, restarts before it has the snapshot, and meets a voter that was taken for lost.
+#[test]
+fn a_superseded_replica_elects_nobody_after_a_restart() {
+    let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    let outcome = run_seed(87_100_093, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --groups any --seed 87100093 --seconds 12");
+    assert!(outcome.counts.faults.contains_key("recover"), "{:?}", outcome.counts);
+}
+
 /// Several large appends arrive together, right after a snapshot.
 #[test]
 #[ignore = "half a minute"]

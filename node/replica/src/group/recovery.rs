@@ -9,7 +9,7 @@
 use raftdeck_access::Users;
 use raftdeck_machine::{Call, Feature};
 use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
-use raftdeck_raft::{GroupId, Index, Learner, LogStart, Membership, Origin, StorageId, Term};
+use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
 use raftdeck_shared::cluster::ClusterSettings;
 use raftdeck_shared::identity::Role;
 use raftdeck_types::ordered::Collect as _;
@@ -19,6 +19,16 @@ use crate::storage::Tail;
 
 /// Terms that are left out, because the lost replicas may have had elections without this one.
 const SKIPPED_TERMS: u64 = 1_000;
+
+/// Stores a replica as damaged together with the term of a later generation. Only its memory knows of that generation until the
+/// snapshot is installed, so after a restart it could elect a leader with replicas that were taken for lost.
+pub(super) fn without_superseded_vote(mut write: Write, raft: &Raft) -> Write {
+    let (until, last_term) = raft.log().last();
+    if raft.is_superseded() && write.hard.term > last_term {
+        write.hard.damage.get_or_insert(Damage { until, term: write.hard.term });
+    }
+    write
+}
 
 /// What the new generation begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -48,6 +48,7 @@ use super::{
     progress::StallDetector,
     quorum_guard::QuorumGuard,
     reads::Reads,
+    recovery::without_superseded_vote,
 };
 
 /// The digest of a request decompresses its payloads, so a small entry can be much work. A step ends after this many such bytes.
@@ -422,7 +423,7 @@ impl Replica {
     /// Takes the core's output: applies committed entries, and releases the messages whose write is on disk.
     fn execute(&mut self, effects: &mut Effects) {
         let output = self.raft.take_output();
-        effects.write = output.write;
+        effects.write = output.write.map(|write| without_superseded_vote(write, &self.raft));
         effects.send = output.send_now;
         effects.send_archived = output.send_archived;
         effects.snapshots = output.snapshots;

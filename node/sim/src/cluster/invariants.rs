@@ -36,6 +36,8 @@ pub(crate) struct Checks {
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
     damaged: BTreeSet<NodeId>,
+    /// Nodes that have learned of a later generation. They store that as damage.
+    superseded: BTreeSet<NodeId>,
     /// The nodes that granted a pre-vote to a candidate in a term.
     pre_votes: BTreeMap<(NodeId, Term), BTreeSet<NodeId>>,
     /// The nodes that a leader asked to campaign, with the leader's term.
@@ -70,7 +72,7 @@ impl Checks {
         let (storage, term) = (replica.raft().storage(), replica.raft().term());
         let shown = if seen.shown.0 == storage { seen.shown.1 } else { Term(0) };
         *seen = Seen { term, commit: Index(0), now_ms: 0, compared: None, led: None, shown: (storage, shown) };
-        if replica.raft().is_damaged() && !self.damaged.contains(&node) {
+        if replica.raft().is_damaged() && !self.damaged.contains(&node) && !self.superseded.contains(&node) {
             return Err(Violation::DamagedWithoutCause { node });
         }
         // A damaged disk may have lost the vote. Then the node knows of the damage, and does not vote.
@@ -134,6 +136,9 @@ impl Checks {
     /// Checks a node after an event.
     pub(crate) fn look(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let raft = replica.raft();
+        if raft.is_superseded() {
+            self.superseded.insert(node);
+        }
         let (last, last_term) = raft.log().last();
         let seen = self.seen.entry(node).or_default();
         let now_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().now_ms() };
