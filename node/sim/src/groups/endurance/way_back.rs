@@ -60,7 +60,10 @@ impl Run<'_> {
         self.say(&format!("{name} {node}"));
         setback(self, node)?;
         self.until_all_are_back(LIGHT_JOB_BYTES)?;
-        self.check_disk_use()
+        self.check_disk_use()?;
+        // The outage that follows breaks other nodes. With this disk still at its limit, no majority might have room.
+        self.set_disk(node, DISK_BYTES * self.nodes.groups.len());
+        Ok(())
     }
 
     /// The disk has the advised size, so a snapshot does not fit beside the state. The node is needed at once.
