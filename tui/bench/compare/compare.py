@@ -17,18 +17,19 @@ from pathlib import Path
 from typing import NoReturn
 
 from comparison import clusters, loads, machine, page, payloads, scripts, tools
-from comparison.plan import BEFORE, CONTENTS, PAYLOAD_BYTES_MAX, PEERS, RAFTDECK, Part, Plan
+from comparison.plan import BEFORE, CONTENTS, PAYLOAD_BYTES_MAX, PEERS, RAFTDECK, WINDOW_S, Part, Plan
 from comparison.tools import Failure
 
 # The parts that need RabbitMQ or NATS come first, so that these do not idle beside the others.
 PARTS = {
     "submits": Part(loads.submits, loads.throughput_report, has_brokers=True, uses_generator=True),
     "jobs": Part(loads.jobs, loads.throughput_report, has_brokers=True, uses_generator=True),
+    "lone": Part(loads.lone, loads.throughput_report, has_brokers=True, uses_generator=True),
     "payloads": Part(payloads.measure, payloads.report, has_brokers=True, uses_generator=True),
     "latency": Part(loads.latency, loads.latency_report, has_brokers=True, uses_generator=True),
     "celery": Part(scripts.celery, page.plain_report, has_brokers=True, rounds_max=3),
     "library": Part(scripts.library, page.plain_report),
-    "keys": Part(loads.keys, loads.throughput_report, uses_generator=True),
+    "keys": Part(loads.keys, loads.throughput_report, uses_generator=True, seconds=3),
     "groups": Part(loads.groups, loads.groups_report, uses_generator=True),
     "failover": Part(scripts.failover, page.plain_report),
     "memory": Part(scripts.memory, page.plain_report, rounds_max=1),
@@ -36,7 +37,8 @@ PARTS = {
     "store": Part(scripts.store, page.plain_report, rounds_max=1),
     "soak": Part(loads.soak, page.plain_report, rounds_max=1, uses_generator=True),
 }
-SECONDS = 1.5
+ROUNDS = 3
+QUICK_SECONDS = 1.5
 QUICK_SOAK_MINUTES = 0.1
 
 
@@ -49,9 +51,9 @@ class Parser(argparse.ArgumentParser):
 def parse(words: list[str] | None = None) -> argparse.Namespace:
     parser = Parser(description=__doc__)
     add = parser.add_argument
-    add("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all but soak)")
-    add("--rounds", type=int, default=5, help="report the medians of so many rounds (default: 5)")
-    add("--seconds", type=float, default=SECONDS, help=f"set the length of a window (default: {SECONDS})")
+    add("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: those on the page)")
+    add("--rounds", type=int, default=ROUNDS, help=f"report the medians of so many rounds (default: {ROUNDS})")
+    add("--seconds", type=float, help=f"set the length of a window (default: {WINDOW_S}); less implies --print")
     add("--payload", metavar="BYTES", help="set the size of a payload (default: 200); implies --print")
     add("--content", metavar="|".join(CONTENTS), help="set its content (default: random); implies --print")
     add("--profile", metavar="NAME", help="name the build in RAFTDECK_BIN for the captions (default: by its folder)")
@@ -68,20 +70,23 @@ def parse(words: list[str] | None = None) -> argparse.Namespace:
         if name not in PARTS:
             parser.error(f"expected one of {', '.join(PARTS)} for PART, got {name}")
     for name in ("rounds", "seconds", "soak_minutes"):
-        if not 0 < getattr(options, name) < math.inf:
+        if getattr(options, name) is not None and not 0 < getattr(options, name) < math.inf:
             parser.error(f"expected more than 0 for --{name.replace('_', '-')}, got {getattr(options, name)}")
     if options.once and options.parts:
         parser.error("expected either parts or --once, got both")
     if options.quick:
         options.rounds = 1
         options.soak_minutes = QUICK_SOAK_MINUTES
+        options.seconds = options.seconds or QUICK_SECONDS
+    if options.seconds and options.seconds < WINDOW_S:
+        options.print = True
     has_payload = options.payload is not None or options.content is not None
     possible = [name for name, part in PARTS.items() if part.uses_generator or not has_payload]
     for name in options.parts:
         if name not in possible:
             parser.error(f"expected one of {', '.join(possible)} with --payload or --content, got {name}")
     if not options.parts and not options.once:
-        options.parts = [name for name in possible if name != "soak"]
+        options.parts = [name for name in possible if name != "soak" and (options.quick or page.has(name))]
     if has_payload:
         parse_payload(parser, options)
         options.print = True
@@ -114,10 +119,10 @@ def run_part(name: str, plan: Plan, rounds: int, writes_page: bool) -> None:
         results.save(tools.TARGET / f"{name}.json")
         print(f"{name}: round {number + 1} of {rounds} took {time.monotonic() - started:.0f} s", file=sys.stderr)
     print(f"## {name}\n\n{part.report(results).text}\n", flush=True)
-    if writes_page:
+    if writes_page and page.has(name):
         results = results.without(BEFORE)
         basis = f"Medians of {rounds} rounds" if rounds > 1 else "One run"
-        if plan.seconds != SECONDS:
+        if plan.seconds != part.seconds:
             basis += f" with `--seconds {plan.seconds:g}`"
         caption = page.caption(basis, map(plan.version, results.systems()), machine.describe(plan.data))
         page.write(name, part.report(results), caption)
@@ -131,11 +136,8 @@ def main() -> None:
     if options.profile and not given:
         raise Failure("expected RAFTDECK_BIN with --profile, which names its build")
     profile = options.profile or tools.profile(given)
-    if writes_page:
-        if not profile:
-            raise Failure(f"expected --profile or --print, because the name of {given} does not tell its build")
-        for name in names:
-            page.split(page.PAGE.read_text(), name)
+    if writes_page and not profile:
+        raise Failure(f"expected --profile or --print, because the name of {given} does not tell its build")
     needs_store = "store" in names
     builds = {RAFTDECK: tools.programs(given, needs_store)}
     if options.before:
@@ -150,7 +152,7 @@ def main() -> None:
             options.peers,
             brokers,
             data,
-            options.seconds,
+            options.seconds or WINDOW_S,
             options.soak_minutes,
             options.quick,
             payload_bytes=options.payload,
@@ -161,6 +163,7 @@ def main() -> None:
             print(loads.once(plan, loads.LOADS[options.once]))
         else:
             for name in names:
+                plan.seconds = options.seconds or PARTS[name].seconds
                 run_part(name, plan, options.rounds, writes_page)
 
 

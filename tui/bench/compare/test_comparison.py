@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import shutil
 import ssl
 import subprocess
@@ -32,12 +33,12 @@ def test_a_ratio_is_the_median_of_the_ratios_of_the_rounds():
     text = loads.throughput_report(results_of(["puts"], Raftdeck=[1000, 2000, 9000], etcd=[250, 2000, 3000])).text
     assert "| puts | Raftdeck | 2,000 |" in text
     assert "| puts | etcd | 2,000 |" in text
-    assert "| puts | etcd | 3.00 | 1.00 | 4.00 |" in text
+    assert text.endswith("| 3.00 | 1.00 | 4.00 |")
 
 
 def test_the_earlier_programs_can_be_left_out():
     results = results_of(["puts"], Raftdeck=[2], before=[1])
-    assert "| puts | before | 2.00 |" in loads.throughput_report(results).text
+    assert loads.throughput_report(results).text.endswith("| puts | before |" + " 1.00 |" * 5 + " 2.00 |" * 3)
     assert "before" not in loads.throughput_report(results.without("before")).text
 
 
@@ -109,7 +110,7 @@ def test_a_bad_payload_gets_one_line(words: str, limit: str, capsys: pytest.Capt
 def test_a_chosen_payload_is_only_printed(words: str) -> None:
     options = compare.parse(words.split())
     assert options.print
-    assert "jobs" in options.parts and "celery" not in options.parts
+    assert "payloads" in options.parts and "library" not in options.parts
 
 
 def plan_in(folder: Path) -> Plan:
@@ -121,7 +122,7 @@ def test_the_options_narrow_the_payloads(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.setattr(loads, "side_by_side", lambda plan, *_: sent.append((plan.payload_bytes, plan.content)))
     plan = plan_in(tmp_path)
     payloads.measure(plan, page.Results())
-    assert len(set(sent)) == 8
+    assert sent == list(payloads.PAYLOADS)
     sent.clear()
     plan.payload_bytes = 999
     plan.content = "json"
@@ -138,9 +139,21 @@ def test_payloads_are_compared_with_the_peer_of_the_higher_median() -> None:
     assert "÷" not in payloads.report(results_of(cases, Raftdeck=[8])).text
 
 
-def test_the_page_has_markers_for_every_part() -> None:
-    for name in compare.PARTS:
-        page.split(page.PAGE.read_text(), name)
+def test_a_plain_call_rewrites_every_table_of_the_page() -> None:
+    text = page.PAGE.read_text()
+    names = compare.parse([]).parts
+    assert set(names) == set(re.findall(r"<!-- compare: (\w+) -->", text)) - {"soak"}
+    for name in names:
+        page.split(text, name)
+
+
+def test_every_table_of_the_page_is_from_one_build() -> None:
+    assert len(set(re.findall(r"raftdeck-node at .+? build", page.PAGE.read_text()))) == 1
+
+
+def test_a_short_window_never_reaches_the_page() -> None:
+    assert compare.parse(["--seconds", "19"]).print
+    assert not compare.parse(["--seconds", "20"]).print
 
 
 def test_a_caption_names_only_another_machine(tmp_path: Path) -> None:
@@ -217,6 +230,6 @@ def test_payloads_have_their_size_and_differ_at_the_same_time(sampler: Path, con
 @pytest.mark.skipif(not shutil.which("lz4"), reason="lz4 is not installed")
 @pytest.mark.parametrize(("content", "lowest", "highest"), [("random", 0.9, 1), ("json", 1.7, 3.5)])
 def test_payloads_compress_like_real_ones(sampler: Path, content: str, lowest: float, highest: float) -> None:
-    for size in payloads.SIZES[1:]:
+    for size in (2 << 10, 16 << 10, 256 << 10):
         [payload] = sample(sampler, content, size, 1)
         assert lowest < size / len(subprocess.check_output(["lz4", "-c"], input=payload)) < highest

@@ -25,10 +25,9 @@ SOAK_PERIODS = 4
 SOAK_SAMPLES_PER_PERIOD = 30
 SLOTS = 4096
 
-# Replies to large payloads come in a few bursts a second, so these loads need more time to settle and to average out.
+# Replies to large payloads come in a few bursts a second, so these loads need more time to settle.
 LARGE_PAYLOAD_BYTES = 64 << 10
 LARGE_WARM_UP_S = 1
-LARGE_WINDOW_FACTOR = 2
 
 RATE = "a second"
 P50 = "p50, ms"
@@ -136,13 +135,12 @@ def window_figures(window: dict[str, float], before: machine.Counters, after: ma
 
 
 def side_by_side(plan: Plan, results: Results, loads: Sequence[Load], *peers: str) -> None:
-    seconds = plan.seconds * LARGE_WINDOW_FACTOR if has_large_payloads(plan) else plan.seconds
     for system in plan.systems(*peers):
         with plan.cluster(system, loads[0].groups) as cluster:
             for load in loads:
-                [figures] = generate(plan, cluster, load, seconds)
+                [figures] = generate(plan, cluster, load, plan.seconds)
                 if not figures[RATE]:
-                    raise Failure(f"{load.title}: expected replies of {system} within {seconds:g} s, got none")
+                    raise Failure(f"{load.title}: expected replies of {system} within {plan.seconds:g} s, got none")
                 if figures[OTHERS] > OTHER_CORES_MAX:
                     print(f"{load.title}, {system}: other work took {figures[OTHERS]:.1f} cores", file=sys.stderr)
                 if load.workload == "reads":
@@ -152,6 +150,10 @@ def side_by_side(plan: Plan, results: Results, loads: Sequence[Load], *peers: st
 
 def submits(plan: Plan, results: Results) -> None:
     side_by_side(plan, results, list(SUBMITS.values()), RABBITMQ, NATS)
+
+
+def lone(plan: Plan, results: Results) -> None:
+    side_by_side(plan, results, [SUBMITS["submits-1"]], RABBITMQ, NATS)
 
 
 def jobs(plan: Plan, results: Results) -> None:
@@ -205,32 +207,31 @@ def once(plan: Plan, load: Load) -> str:
     return page.medians(results)
 
 
-def quotients(ours: Sequence[Figures], theirs: Sequence[Figures]) -> Figures:
-    rates = page.ratios(ours, theirs, RATE)
-    figures = {"rate": median(rates), "lowest round": min(rates), "highest round": max(rates)}
-    for heading, column in {"p99": P99, "nodes' CPU": CPU, "bytes written": WRITTEN}.items():
-        if ratios := page.ratios(ours, theirs, column):
-            figures[heading] = median(ratios)
+def with_ratio(results: Results, case: str, system: str, heading: str, ratios: Sequence[float]) -> Figures:
+    """Returns the figures of one row. The range of the ratio shows how far the rounds disagree."""
+    figures = {column: results.median(case, system, column) for column in COLUMNS}
+    if ratios:
+        figures |= {heading: median(ratios), "lowest": min(ratios), "highest": max(ratios)}
     return figures
 
 
 def throughput_report(results: Results) -> Report:
-    others = [system for system in results.systems() if system != RAFTDECK]
-    tables = [page.medians(results, COLUMNS)]
-    if others:
-        cases = results.cases.items()
-        rows = [([case, other], quotients(by[RAFTDECK], by[other])) for case, by in cases for other in others]
-        tables.append(page.table(["", f"{RAFTDECK} ÷"], rows))
-    rates = {case: {system: results.median(case, system, RATE) for system in by} for case, by in results.cases.items()}
-    return Report("\n\n".join(tables), charts.bars("Operations a second; each load has its own scale", rates))
+    rows = []
+    for case, rounds in results.cases.items():
+        for system in rounds:
+            ratios = [] if system == RAFTDECK else page.ratios(rounds[RAFTDECK], rounds[system], RATE)
+            rows.append(([case, system], with_ratio(results, case, system, f"{RAFTDECK} ÷ this", ratios)))
+    return Report(page.table(["", "system"], rows))
 
 
 def groups_report(results: Results) -> Report:
     one = results.cases[ONE_GROUP.title]
-    cases = [MANY_GROUPS.title, ANY_QUEUE.title]
-    rows = [([case, system], quotients(results.cases[case][system], one[system])) for case in cases for system in one]
-    ratios = page.table([f"÷ {ONE_GROUP.title}", "system"], rows)
-    return Report(f"{page.medians(results, COLUMNS)}\n\n{ratios}")
+    rows = []
+    for case, rounds in results.cases.items():
+        for system in rounds:
+            ratios = [] if case == ONE_GROUP.title else page.ratios(rounds[system], one[system], RATE)
+            rows.append(([case, system], with_ratio(results, case, system, f"÷ {ONE_GROUP.title}", ratios)))
+    return Report(page.table(["", "system"], rows))
 
 
 def latency_report(results: Results) -> Report:

@@ -79,6 +79,11 @@ def plain_report(results: Results) -> Report:
     return Report(medians(results))
 
 
+def has(part: str) -> bool:
+    """A part without markers on the page is only printed."""
+    return f"<!-- compare: {part} -->" in PAGE.read_text()
+
+
 def split(text: str, part: str) -> tuple[str, str]:
     """Returns the text before and after the figures of a part, with the markers."""
     begin = f"<!-- compare: {part} -->"

@@ -4,14 +4,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from statistics import median
 
-from . import loads, page
+from . import charts, loads, page
 from .loads import P99, RATE, WRITTEN
 from .page import Figures, Report, Results
 from .plan import BEFORE, CONTENTS, NATS, RABBITMQ, RAFTDECK, Plan
 
 KIB = 1024
-SIZES = (200, 2 * KIB, 16 * KIB, 256 * KIB)
-QUICK_SIZES = SIZES[-1:]
+PAYLOADS = ((200, "random"), (2 * KIB, "json"), (16 * KIB, "json"), (16 * KIB, "random"))
+QUICK_PAYLOADS = PAYLOADS[-2:]
 LOADS = (loads.SUBMITS["submits-64"], loads.JOBS)
 # It stands between the load and the payload in the name of a case.
 SEPARATOR = ": "
@@ -24,14 +24,18 @@ def describe(size: int, content: str) -> str:
     return f"{amount}, {CONTENTS[content].title}"
 
 
+def chosen(plan: Plan) -> list[tuple[int, str]]:
+    """Returns the usual payloads, with the size or the content that the options give."""
+    usual = QUICK_PAYLOADS if plan.is_quick else PAYLOADS
+    return list(dict.fromkeys((plan.payload_bytes or size, plan.content or content) for size, content in usual))
+
+
 def measure(plan: Plan, results: Results) -> None:
-    """All systems take a payload before the next one begins, so that the figures of a ratio are seconds apart."""
-    sizes = QUICK_SIZES if plan.is_quick else SIZES
-    for content in [plan.content] if plan.content else CONTENTS:
-        for size in [plan.payload_bytes] if plan.payload_bytes else sizes:
-            # Jobs come first, because submits leave a backlog in the cluster that both share.
-            cases = [replace(load, title=load.title + SEPARATOR + describe(size, content)) for load in reversed(LOADS)]
-            loads.side_by_side(replace(plan, payload_bytes=size, content=content), results, cases, RABBITMQ, NATS)
+    """All systems take a payload before the next one begins, so that the figures of a ratio are close in time."""
+    for size, content in chosen(plan):
+        # Jobs come first, because submits leave a backlog in the cluster that both share.
+        cases = [replace(load, title=load.title + SEPARATOR + describe(size, content)) for load in reversed(LOADS)]
+        loads.side_by_side(replace(plan, payload_bytes=size, content=content), results, cases, RABBITMQ, NATS)
 
 
 def medians(rounds: RoundsBySystem, column: str) -> Figures:
@@ -71,4 +75,5 @@ def report(results: Results) -> Report:
                     written.setdefault(payload, {})[f"{load.workload}: {system}"] = kib
         tables.append(page.table([f"{load.title}: {RATE}"], rows))
     tables.append(page.table([WRITTEN], (([payload], figures) for payload, figures in written.items())))
-    return Report("\n\n".join(tables))
+    rates = {case: medians(rounds, RATE) for case, rounds in results.cases.items() if case.startswith(loads.JOBS.title)}
+    return Report("\n\n".join(tables), charts.bars("Jobs a second; each payload has its own scale", rates))

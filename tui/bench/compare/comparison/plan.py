@@ -17,6 +17,9 @@ RABBITMQ = "RabbitMQ"
 NATS = "NATS"
 PEERS = [name.lower() for name in (ETCD, RABBITMQ, NATS)]
 
+# A shorter window would miss the work that a queue defers.
+WINDOW_S = 20
+
 DEFAULT_PAYLOAD_BYTES = 200
 DEFAULT_CONTENT = "random"
 
@@ -41,7 +44,7 @@ class Plan:
     seconds: float
     soak_minutes: float
     is_quick: bool
-    # Without these, the part `payloads` takes all its sizes and contents, and the other parts take the defaults.
+    # Without these, the part `payloads` takes all its payloads, and the other parts take the defaults.
     payload_bytes: int | None = None
     content: str | None = None
     # Captions give this name to Raftdeck's build.
@@ -84,3 +87,4 @@ class Part:
     # Only the load generator takes `--payload` and `--content`.
     uses_generator: bool = False
     rounds_max: int | None = None
+    seconds: float = WINDOW_S
