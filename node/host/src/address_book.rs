@@ -36,6 +36,12 @@ struct Learnt {
     from_hello: BTreeMap<NodeId, MemberAddress>,
 }
 
+impl Learnt {
+    fn said(&self, node: NodeId) -> Option<&MemberAddress> {
+        self.from_hello.get(&node).filter(|says| !says.peer.is_empty())
+    }
+}
+
 /// Too many unknown nodes have connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{UNKNOWN_MAX} nodes that are not members are connected already, which is the limit")]
@@ -86,19 +92,22 @@ impl AddressBook {
     }
 
     fn choose<'a>(&'a self, learnt: &'a Learnt, node: NodeId) -> Option<&'a MemberAddress> {
-        let said = learnt.from_hello.get(&node).filter(|says| !says.peer.is_empty());
+        let said = learnt.said(node);
         let configured = self.file.get(&node).or(learnt.from_log.get(&node));
         let is_confirmed = configured.zip(said).is_some_and(|(configured, said)| configured.ports().eq(said.ports()));
         if is_confirmed { configured } else { learnt.moved.get(&node).or(configured).or(said) }
     }
 
     /// The addresses at which to call a peer, in order. One that has moved has two, so neither a typo nor an old file cuts it off.
+    /// The address in its hello comes last: a node that has missed the move must answer that peer to learn of it.
     #[must_use]
     pub fn peer_addresses(&self, node: NodeId) -> Vec<String> {
         let learnt = self.learnt.lock().expect("no holder panics");
         let configured = self.file.get(&node).or(learnt.from_log.get(&node));
         let mut addresses = Vec::new();
-        for known in [self.choose(&learnt, node), learnt.moved.get(&node), configured].into_iter().flatten() {
+        for known in
+            [self.choose(&learnt, node), learnt.moved.get(&node), configured, learnt.said(node)].into_iter().flatten()
+        {
             if !addresses.contains(&known.peer) {
                 addresses.push(known.peer.clone());
             }
@@ -205,6 +214,13 @@ mod tests {
         assert_eq!(book.peer_addresses(node), ["127.0.0.1:2", "h:5"]);
         book.heard(node, Some(&at(5))).unwrap();
         assert_eq!(book.members()[0].api, "h:15");
+    }
+
+    #[test]
+    fn a_node_that_has_missed_a_move_falls_back_to_the_address_in_the_hello() {
+        let book = AddressBook::of(&file());
+        book.heard(NodeId(1), Some(&at(5))).unwrap();
+        assert_eq!(book.peer_addresses(NodeId(1)), ["127.0.0.1:2", "h:5"]);
     }
 
     #[test]
