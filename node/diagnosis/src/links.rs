@@ -26,6 +26,7 @@ pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
 }
 
 /// Returns the best connected of these nodes, and those to which it has a direct link. A link works unless a status says otherwise.
+/// A node without a status comes last, because nothing reports the links between two nodes that are down.
 pub fn largest_reach(nodes: &BTreeSet<NodeId>, statuses: &[&NodeStatus]) -> BTreeSet<NodeId> {
     let mut broken = BTreeSet::new();
     for status in statuses {
@@ -35,5 +36,22 @@ pub fn largest_reach(nodes: &BTreeSet<NodeId>, statuses: &[&NodeStatus]) -> BTre
         }
     }
     let reach = |node: &NodeId| nodes.iter().copied().filter(|peer| !broken.contains(&(*node, *peer))).collect_set();
-    nodes.iter().map(reach).max_by_key(BTreeSet::len).unwrap_or_default()
+    let has_answered = |node: &NodeId| statuses.iter().any(|status| status.node == node.0);
+    nodes.iter().max_by_key(|node| (has_answered(node), reach(node).len())).map(reach).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::PeerStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_answers_is_not_blamed_for_one_that_is_down() {
+        for (up, down) in [(1, 3), (3, 1)] {
+            let peer = PeerStatus { node: down, link: LinkState::Down.into(), ..Default::default() };
+            let status = NodeStatus { node: up, peers: vec![peer], ..Default::default() };
+            assert_eq!(largest_reach(&[NodeId(1), NodeId(3)].into(), &[&status]), [NodeId(up)].into());
+        }
+    }
 }
