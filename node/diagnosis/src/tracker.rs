@@ -21,6 +21,7 @@ pub struct Identity {
     group: u64,
     queue: String,
     handler: String,
+    failing_schedule: Option<String>,
     user: String,
     resource: String,
 }
@@ -34,6 +35,7 @@ impl Identity {
             group: problem.group,
             queue: problem.queue.clone(),
             handler: problem.handler.clone(),
+            failing_schedule: (kind == Kind::ScheduleFailing).then(|| problem.schedule.clone()),
             user: problem.user.clone(),
             resource: problem.resource.clone(),
         }

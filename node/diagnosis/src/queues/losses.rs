@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{Activity, DiscardReason, Discards, FlowId, Jobs};
+use raftdeck_jobs::{Activity, DiscardReason, Discards, FlowId, JobId, Jobs};
 use raftdeck_shared::wire::Problem;
 
 use super::{cause, flow_of};
@@ -24,8 +24,14 @@ pub(super) struct Losses {
     inherited: Option<Vec<Inherited>>,
 }
 
+pub(super) struct Lost {
+    pub(super) of_flows: BTreeMap<FlowId, Problem>,
+    /// Failing schedules beyond the first of their flow. Each lasts until its own next success.
+    pub(super) of_further_schedules: Vec<Problem>,
+}
+
 impl Losses {
-    pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> BTreeMap<FlowId, Problem> {
+    pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Lost {
         let mut found = BTreeMap::new();
         for (flow, activity) in inspection.jobs.activities() {
             let problem = discards(inspection, &flow, activity)
@@ -33,24 +39,44 @@ impl Losses {
                 .or_else(|| cause::failing_worker(inspection, &flow, activity));
             found.extend(problem.map(|problem| (flow, problem)));
         }
-        for problem in lost_runs(inspection.jobs) {
-            let flow = flow_of(&problem);
-            let critical = found.get(&flow).map_or(Some(false), |other| other.critical);
-            found.insert(flow, Problem { critical, ..problem });
-        }
+        let mut schedules = Vec::from_iter(lost_runs(inspection.jobs));
 
         let known = known.iter().map(|problem| Inherited::of(inspection, problem));
         let inherited = self.inherited.get_or_insert_with(|| known.collect());
-        inherited.retain(|old| !found.contains_key(&flow_of(&old.problem)) && old.lasts(inspection));
-        found.extend(inherited.iter().map(|old| (flow_of(&old.problem), old.problem.clone())));
-        found
+        let is_found = |old: &Problem| match Kind::of(old) {
+            Kind::ScheduleFailing => schedules.iter().any(|new| new.schedule == old.schedule),
+            _ => found.contains_key(&flow_of(old)),
+        };
+        inherited.retain(|old| !is_found(&old.problem) && old.lasts(inspection));
+        for Inherited { problem, .. } in inherited {
+            if Kind::of(problem) == Kind::ScheduleFailing {
+                schedules.push(problem.clone());
+            } else {
+                found.insert(flow_of(problem), problem.clone());
+            }
+        }
+
+        let mut of_further_schedules = Vec::new();
+        for mut problem in schedules {
+            let flow = flow_of(&problem);
+            let other = found.get(&flow);
+            problem.critical = other.map_or(problem.critical.or(Some(false)), |other| other.critical);
+            if other.is_some_and(|other| Kind::of(other) == Kind::ScheduleFailing) {
+                of_further_schedules.push(problem);
+            } else {
+                found.insert(flow, problem);
+            }
+        }
+        Lost { of_flows: found, of_further_schedules }
     }
 }
 
 fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     let goes_on = |Discards { series, .. }: &Discards| {
         let is_undisputed = activity.setbacks_in_a_row > 0 && activity.last_completion_ms <= series.last_ms;
-        !series.has_ended(inspection.now_ms) || (is_undisputed && inspection.age_ms(series.last_ms) < UNDISPUTED_MS)
+        let has_ended =
+            series.has_ended(inspection.now_ms) || series.is_mended(activity.totals.completed, inspection.now_ms);
+        !has_ended || (is_undisputed && inspection.age_ms(series.last_ms) < UNDISPUTED_MS)
     };
     let mut all = inspection.jobs.discards(activity).into_iter();
     let Discards { series, reason, .. } = all.find(|discards| discards.is_significant && goes_on(discards))?;
@@ -110,23 +136,22 @@ fn lost_runs(jobs: &Jobs) -> impl Iterator<Item = Problem> {
 struct Inherited {
     problem: Problem,
     at_ms: u64,
-    dismissals: u64,
 }
 
 impl Inherited {
-    fn of(Inspection { jobs, now_ms, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
-        Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now_ms, dismissals: jobs.dismissals() }
+    fn of(Inspection { now_ms, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
+        Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now_ms }
     }
 
     fn lasts(&self, inspection: Inspection<'_>) -> bool {
         let jobs = inspection.jobs;
-        let Problem { queue, handler, schedule, last_ms, .. } = &self.problem;
+        let Problem { queue, handler, schedule, job, last_ms, .. } = &self.problem;
         let age_ms = inspection.age_ms(self.at_ms);
         let completed = jobs.activity(queue, handler).map_or(0, |activity| activity.totals.completed);
         match Kind::of(&self.problem) {
             Kind::ScheduleFailing => is_active(jobs, schedule) && !jobs.has_schedule_completed(schedule),
             // Without a last event it is one of late work, which the jobs themselves show.
-            _ if *last_ms == 0 || jobs.dismissals() != self.dismissals => false,
+            _ if *last_ms == 0 || jobs.is_dismissed(queue, JobId(*job), *last_ms) => false,
             Kind::HandlerFailing => completed < super::SEVERAL && age_ms < UNDISPUTED_MS,
             kind => kind.is_of_work() && age_ms < LOSS_COUNTS_MS,
         }

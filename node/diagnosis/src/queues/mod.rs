@@ -1,4 +1,5 @@
-//! Does the work of a group get done? A *flow*, the jobs of one queue and handler, has at most one problem.
+//! Does the work of a group get done? A *flow*, the jobs of one queue and handler, has one problem at most, unless
+//! several of its schedules fail.
 //!
 //! `work` measures what is due and unfinished, `lateness` judges that, and `losses` judges what was discarded. `cause` only explains.
 //!
@@ -89,14 +90,13 @@ impl Scan {
                 Some(flow) => flow.judge(&work, was_late.contains(id), known),
                 None => Flow::of(&work).judge(&work, was_late.contains(id), known),
             };
-            if problem.is_some_and(|late| report.add(with_loss(late, lost.remove(id)))) {
+            if problem.is_some_and(|late| report.add(with_loss(late, lost.of_flows.remove(id)))) {
                 self.late.insert(id.clone());
             }
         }
-        lost.retain(|id, _| !is_meant_to_fail(inspection.jobs, id));
-        for problem in
-            lost.into_values().chain(self.held.examine(inspection, known)).chain(full_queues(inspection.jobs, known))
-        {
+        let losses = lost.of_flows.into_values().chain(lost.of_further_schedules);
+        let losses = losses.filter(|problem| !is_meant_to_fail(inspection.jobs, &flow_of(problem)));
+        for problem in losses.chain(self.held.examine(inspection, known)).chain(full_queues(inspection.jobs, known)) {
             report.add(problem);
         }
         report.found

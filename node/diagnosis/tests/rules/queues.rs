@@ -1,7 +1,7 @@
 //! The rules about jobs, on the real state machine.
 
 use raftdeck_diagnosis::{
-    Kind,
+    Kind, Tracker,
     queues::{REPORTED_MAX, Scan},
     waiting::{BusyWorkers, Executors, Inspection, Work},
 };
@@ -431,5 +431,54 @@ fn skipped_runs_are_late_work_but_a_run_within_its_timeout_is_not_called_stuck()
         }
         let problems = group.after(1);
         assert_eq!((kinds(&problems), &*problems[0].schedule), (vec![kind], "digest"));
+    }
+}
+
+#[test]
+fn after_a_restart_only_a_purge_of_its_own_jobs_ends_a_loss() {
+    let mut before = Group::with_jobs(10);
+    before.fail(10);
+    // A replica that has restarted knows the problem, but has not counted the failures.
+    let mut group = Group::with_jobs(1);
+    group.complete(1);
+    group.known = before.after(1);
+    for queue in ["other", "mail"] {
+        assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing], "before the purge of {queue}");
+        group.apply(Op::Purge(Purge { queue: Some(queue.into()), state: None, older_than_ms: 0 }));
+    }
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn each_failing_schedule_of_a_handler_is_a_problem() {
+    let mut group = Group::with_jobs(1);
+    group.complete(1);
+    for name in ["bill", "report"] {
+        group.apply(Op::SetSchedule(SetSchedule {
+            name: name.into(),
+            schedule: every_10s(job()).into(),
+            replace: false,
+        }));
+    }
+    group.after(10);
+    group.fail(2);
+    let mut tracker = Tracker::default();
+    for now_ms in [0, 60_000] {
+        tracker.update(group.after(1), Vec::new(), now_ms);
+    }
+    assert_eq!(Vec::from_iter(tracker.problems().into_iter().map(|problem| problem.schedule)), ["bill", "report"]);
+}
+
+#[test]
+fn a_slow_outage_ends_with_five_completions() {
+    let mut group = Group::with_jobs(1);
+    for minute in 0..11 {
+        if minute < 6 {
+            group.fail(1)
+        } else {
+            group.complete(1)
+        }
+        assert_eq!(group.after(60).is_empty(), !(4..10).contains(&minute), "minute {minute}");
+        group.submit(vec![job()]);
     }
 }

@@ -63,6 +63,12 @@ impl Series {
         now_ms.saturating_sub(self.last_ms) >= pause_ms
     }
 
+    /// Whether every job failed for a while, and the last several have completed. `completed` counts all jobs of the flow so far.
+    pub fn is_mended(&self, completed: u64, now_ms: u64) -> bool {
+        let was_outage = self.count >= PACED_FROM && self.completed_meanwhile() == 0;
+        was_outage && completed >= self.completed[1] + PACED_FROM && now_ms >= self.last_ms + PAUSE_MS_MIN
+    }
+
     fn span_ms(&self) -> u64 {
         self.last_ms.saturating_sub(self.first_ms)
     }

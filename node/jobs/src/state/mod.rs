@@ -8,6 +8,7 @@ mod backpressure;
 pub(crate) mod batches;
 pub(crate) mod block;
 pub(crate) mod dependencies;
+mod dismissals;
 pub(crate) mod excerpt;
 mod fairness;
 pub(crate) mod firing;

@@ -11,6 +11,7 @@ use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
 use super::{
     Jobs,
     activity::{Activity, LostRuns, Overall, WorkerEvent},
+    dismissals::Dismissals,
     losses::Discards,
     queue_limits::Limited,
 };
@@ -59,8 +60,8 @@ pub(crate) struct Statistics {
     swept: u64,
     /// When the first job was measured.
     begun_ms: Option<u64>,
-    /// How often an operator has deleted jobs that may have been discarded, or has changed what a queue tolerates.
-    dismissals: u64,
+    /// It has a small, fixed bound, and is left out of the footprint.
+    dismissals: Dismissals,
     pub(super) overall: Overall,
 }
 
@@ -179,7 +180,7 @@ impl Statistics {
 
     /// A job was deleted, so its loss needs no more attention.
     pub(crate) fn dismiss(&mut self, job: JobId) {
-        self.dismissals += 1;
+        self.dismissals.add_job(job);
         self.overall.discarded.remove(&job);
     }
 
@@ -188,7 +189,7 @@ impl Statistics {
         if deleted.state.is_some_and(|state| state != JobState::Discarded) {
             return;
         }
-        self.dismissals += 1;
+        self.dismissals.add_set(deleted.clone());
         let queues =
             self.flows.iter_mut().filter(|(queue, _)| deleted.queue.as_ref().is_none_or(|only| only == *queue));
         for flow in queues.flat_map(|(_, flows)| flows.values_mut()) {
@@ -251,9 +252,9 @@ impl Jobs {
             .is_some_and(|flows| flows.values().any(|flow| flow.activity.totals.started > 0))
     }
 
-    /// A number that changes when jobs are purged, or a queue tolerates another share of discards.
-    pub fn dismissals(&self) -> u64 {
-        self.statistics.dismissals
+    /// Whether a job that was lost at that time has lately been deleted, or its queue tolerates another share of discards now.
+    pub fn is_dismissed(&self, queue: &str, job: JobId, lost_ms: u64) -> bool {
+        self.statistics.dismissals.cover(queue, job, lost_ms)
     }
 
     pub fn activities(&self) -> impl Iterator<Item = (FlowId, &Activity)> {

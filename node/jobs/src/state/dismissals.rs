@@ -1,0 +1,37 @@
+//! The losses that an operator has lately dismissed, by deleting their jobs or by changing what their queue tolerates.
+//!
+//! A replica that has restarted has not counted the earlier losses, and needs this to end their problems. It is no part of the state.
+//! If a dismissal is forgotten, its problem only lasts longer.
+
+use std::collections::VecDeque;
+
+use raftdeck_types::JobId;
+
+use crate::job::FinishedJobs;
+
+const JOBS_MAX: usize = 1_024;
+const SETS_MAX: usize = 32;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Dismissals {
+    jobs: VecDeque<JobId>,
+    sets: VecDeque<FinishedJobs>,
+}
+
+impl Dismissals {
+    pub(super) fn add_job(&mut self, job: JobId) {
+        self.jobs.truncate(JOBS_MAX - 1);
+        self.jobs.push_front(job);
+    }
+
+    pub(super) fn add_set(&mut self, set: FinishedJobs) {
+        self.sets.truncate(SETS_MAX - 1);
+        self.sets.push_front(set);
+    }
+
+    pub(super) fn cover(&self, queue: &str, job: JobId, lost_ms: u64) -> bool {
+        let covers =
+            |set: &FinishedJobs| set.queue.as_ref().is_none_or(|only| only == queue) && lost_ms < set.before_ms;
+        self.jobs.contains(&job) || self.sets.iter().any(covers)
+    }
+}
