@@ -143,6 +143,15 @@ fn claims_with_many_long_names_are_split_into_several_entries() {
 /// The first answer was lost. The job goes to the repeated claim, and the first one does not wait any more.
 #[test]
 fn a_repeated_claim_replaces_the_first() {
+    check_that_call_1_is_replaced_by(1);
+}
+
+#[test]
+fn the_next_claim_of_a_session_replaces_one_that_its_client_has_given_up() {
+    check_that_call_1_is_replaced_by(2);
+}
+
+fn check_that_call_1_is_replaced_by(seq: u64) {
     let (mut cluster, leader) = cluster();
     cluster.request(leader, Op::OPEN_SESSION).unwrap();
     cluster.run_for(100_000).unwrap();
@@ -156,7 +165,7 @@ fn a_repeated_claim_replaces_the_first() {
     let call = Some(SessionCall { session: session.unwrap(), seq: 1 });
     let first = cluster.wait(leader, claim(1), call, LONG).unwrap();
     cluster.run_for(50_000).unwrap();
-    let again = cluster.wait(leader, claim(1), call, LONG).unwrap();
+    let again = cluster.wait(leader, claim(1), call.map(|call| SessionCall { seq, ..call }), LONG).unwrap();
     submit(&mut cluster, leader, 1);
     cluster.run_for(100_000).unwrap();
     assert_eq!(claimed(&mut cluster), [(first, Err(Refused::Unknown)), (again, Ok(1))]);

@@ -99,10 +99,14 @@ impl LongPolls {
         }
     }
 
-    /// Removes the waiting long poll that is this call of a session.
-    pub(super) fn remove(&mut self, call: SessionCall) -> Option<Ticket> {
-        let ticket = *self.by_call.get(&call)?;
-        self.take(ticket).map(|_| ticket)
+    /// Removes the waiting long polls that are this call of a session, or an earlier one, which its client has given up.
+    pub(super) fn remove(&mut self, call: SessionCall) -> Vec<Ticket> {
+        let calls = self.by_call.range(SessionCall { seq: 0, ..call }..=call);
+        let tickets = Vec::from_iter(calls.map(|(_, ticket)| *ticket));
+        for ticket in &tickets {
+            self.take(*ticket);
+        }
+        tickets
     }
 
     /// Lets a proposed long poll that is this call of a session end with its entry. If it waited on, it might get what no one takes.

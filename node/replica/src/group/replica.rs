@@ -335,11 +335,11 @@ impl Replica {
                 Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
                 Input::Request(ticket, call) => self.request(ticket, call, 0, &mut proposals, now_ms, &mut effects),
                 Input::Wait(ticket, call, ticks) => {
-                    // A long poll that is sent again takes the place of the first.
+                    // A long poll takes the place of any earlier one of its session.
                     if let Some(session) = call.session {
-                        effects
-                            .replies
-                            .extend(self.long_polls.remove(session).map(|first| (first, Err(Refused::Unknown))));
+                        for earlier in self.long_polls.remove(session) {
+                            effects.replies.push((earlier, Err(Refused::Unknown)));
+                        }
                         // A client that stops repeats its call with the shortest wait.
                         if ticks <= 1 {
                             self.long_polls.end_proposed(session);
