@@ -97,6 +97,7 @@ pub(crate) enum FromPeer {
     Hello(NodeId, u32, u64),
     LinkLost(NodeId),
     Gone(NodeId),
+    ForwardFailed(NodeId),
 }
 
 /// The state of the replica that other tasks wait for.
@@ -336,6 +337,11 @@ impl Handle {
     /// As [`Handle::link_lost`]: the peer, or its host, has closed the connection.
     pub async fn peer_gone(&self, peer: NodeId) {
         let _ = self.peers.send(FromPeer::Gone(peer)).await; // As above.
+    }
+
+    /// Reports that the api port of the leader does not answer.
+    pub(crate) async fn forward_failed(&self, leader: NodeId) {
+        let _ = self.peers.send(FromPeer::ForwardFailed(leader)).await; // As above.
     }
 
     /// Counts the runs of the replica that have found no write of the log unfinished. The count stands still while the replica is

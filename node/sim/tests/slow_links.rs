@@ -123,3 +123,17 @@ fn a_leader_stays_while_it_measures_a_voter_that_its_majority_now_needs() {
     assert!(cluster.replica(leader).unwrap().raft().membership().is_voter(node));
     assert_eq!(cluster.leader(), Some(leader));
 }
+
+#[test]
+fn a_leader_hands_over_if_a_majority_cannot_reach_its_api_port() {
+    for (blocked, keeps_leading) in [(1, true), (2, false)] {
+        let (mut cluster, old) = elect(3);
+        for _ in 0..12 {
+            for follower in cluster.ids().into_iter().filter(|id| *id != old).take(blocked) {
+                cluster.fail_forward(follower, old);
+            }
+            cluster.run_for(3_000_000).unwrap();
+        }
+        assert_eq!(cluster.leader().unwrap() == old, keeps_leading);
+    }
+}

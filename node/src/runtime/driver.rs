@@ -202,6 +202,7 @@ impl Driver {
             }
             FromPeer::LinkLost(peer) => scheduler.input(Input::LinkLost(peer)),
             FromPeer::Gone(peer) => scheduler.input(Input::PeerGone(peer)),
+            FromPeer::ForwardFailed(leader) => scheduler.forward_failed(leader),
         }
     }
 

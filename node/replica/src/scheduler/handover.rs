@@ -6,7 +6,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_types::ordered::Collect as _;
 use tracing::warn;
 
-use super::{context::Context, distance::Distance, message::Message};
+use super::{api_reach::ApiReach, context::Context, distance::Distance, message::Message};
 use crate::group::{Input, Ticket};
 
 /// The pause between two transfers. The next leader may fail too, and the group takes no writes during a transfer.
@@ -18,6 +18,7 @@ const HANGING_MS: u64 = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Handover {
     pub(super) distance: Distance,
+    pub(super) api_reach: ApiReach,
     not_before_ms: u64,
     tried: Option<NodeId>,
     /// For how long the task on the state database has run. Ticks leave out the time for which the process was stopped.

@@ -35,6 +35,8 @@ pub(super) enum Message {
     Size {
         snapshot_bytes: u64,
     },
+    /// A follower hears its leader, but has not reached that node's api port.
+    ForwardFailed,
 }
 
 impl Message {

@@ -31,6 +31,7 @@
 //! - what is kept for a follower or a backup has a bound. At the bound that party is given up, and no client is refused.
 
 mod admission;
+mod api_reach;
 mod archive_reads;
 mod budget;
 mod context;
@@ -247,6 +248,11 @@ impl Scheduler {
         self.cx.inputs.splice(..0, ticks);
     }
 
+    /// The host has not reached the api port of this leader.
+    pub fn forward_failed(&mut self, leader: NodeId) {
+        self.cx.send(leader, &Message::ForwardFailed);
+    }
+
     /// A peer has connected. `state_bytes` is its memory for jobs and keys; 0 if it does not say.
     pub fn hello(&mut self, peer: NodeId, format: LogFormat, state_bytes: u64) {
         self.cx.replica.peer_reads(peer, format);
@@ -364,6 +370,9 @@ impl Scheduler {
             // A database that is still shrinking may make the room by itself.
             Message::Size { .. } if self.state_writes.is_shrinking => {}
             Message::Size { snapshot_bytes } => self.floor.compare_sizes(&mut self.cx, snapshot_bytes),
+            Message::ForwardFailed => {
+                self.handover.api_reach.complaint_received(peer, self.cx.raft().membership(), self.cx.now_ms);
+            }
             Message::Unfit => self.handover.peer_is_unfit(&self.cx, peer),
             Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),
         }

@@ -111,6 +111,8 @@ impl Scheduler {
             Some("its disk is almost full")
         } else if self.handover.distance.is_distant() {
             Some("its links to a majority are slow")
+        } else if self.handover.api_reach.is_unreachable(self.cx.now_ms) {
+            Some("a majority cannot reach its api port")
         } else if !self.cx.leads() && self.cx.replica.has_apply_backlog() {
             // As a leader, it would answer nothing until it has caught up. One that leads already limits its backlog by backpressure.
             Some("its state database is far behind its log")

@@ -126,6 +126,13 @@ impl Cluster {
         }
     }
 
+    /// A node fails to reach the api port of its leader.
+    pub fn fail_forward(&mut self, from: NodeId, leader: NodeId) {
+        if let Some(up) = self.nodes.get_mut(&from).and_then(|node| node.up.as_mut()) {
+            up.scheduler.forward_failed(leader);
+        }
+    }
+
     /// Sets all wall clocks to virtual time. Their speed stays as it is.
     pub fn set_clocks_right(&mut self) {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms = 0);

@@ -69,9 +69,11 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
                 let still_follows = follows && now.in_touch && now.leader == leader;
                 if still_follows
                     && is_not_done(&status)
-                    && let Some(address) = leader.and_then(|node| context.book.find(node))
+                    && let Some(leader) = leader
+                    && let Some(address) = context.book.find(leader)
                 {
                     context.observer.counts.refusals.forward_failed(address.node, &address.api);
+                    context.handle.forward_failed(leader).await;
                 }
                 continue;
             }

@@ -1,0 +1,67 @@
+//! Finds out whether the other nodes cannot reach this leader's api port. Raft runs on the peer port, so no election replaces it.
+
+use std::collections::BTreeMap;
+
+use raftdeck_raft::{Membership, NodeId};
+
+/// A follower counts once it has complained for this long. By then, `forwards_fail` has been reported.
+const PERSISTENT_MS: u64 = 30_000;
+
+/// Complaints that are further apart have nothing to do with each other.
+const APART_MS: u64 = 15_000;
+
+/// Nobody tries the port of a follower, so a node may lead again after this time.
+const UNREACHABLE_FOR_MS: u64 = 300_000;
+
+#[derive(Debug, Default)]
+pub(super) struct ApiReach {
+    complaints: BTreeMap<NodeId, Complaints>,
+    unreachable_until_ms: u64,
+}
+
+#[derive(Debug)]
+struct Complaints {
+    first_ms: u64,
+    last_ms: u64,
+}
+
+impl ApiReach {
+    pub(super) fn is_unreachable(&self, now_ms: u64) -> bool {
+        now_ms < self.unreachable_until_ms
+    }
+
+    /// A follower could not forward a request to this node.
+    pub(super) fn complaint_received(&mut self, peer: NodeId, members: &Membership, now_ms: u64) {
+        self.complaints.retain(|_, earlier| now_ms - earlier.last_ms < APART_MS);
+        self.complaints.entry(peer).or_insert(Complaints { first_ms: now_ms, last_ms: now_ms }).last_ms = now_ms;
+        let persists = |own: &Complaints| own.last_ms - own.first_ms >= PERSISTENT_MS;
+        if members.majority_of(|voter| self.complaints.get(&voter).is_some_and(persists)) {
+            self.unreachable_until_ms = now_ms + UNREACHABLE_FOR_MS;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after_complaints(peers: &[u64], every_ms: usize, for_ms: u64) -> ApiReach {
+        let members = Membership::of([1, 2, 3].map(NodeId));
+        let mut reach = ApiReach::default();
+        for now_ms in (0..=for_ms).step_by(every_ms) {
+            for peer in peers {
+                reach.complaint_received(NodeId(*peer), &members, now_ms);
+            }
+        }
+        reach
+    }
+
+    #[test]
+    fn only_lasting_complaints_of_a_majority_count() {
+        assert!(!after_complaints(&[2], 3_000, 60_000).is_unreachable(60_000));
+        assert!(!after_complaints(&[2, 3], 3_000, 27_000).is_unreachable(27_000));
+        assert!(!after_complaints(&[2, 3], 20_000, 60_000).is_unreachable(60_000));
+        let reach = after_complaints(&[2, 3], 3_000, 30_000);
+        assert!(reach.is_unreachable(30_000) && !reach.is_unreachable(330_000));
+    }
+}
