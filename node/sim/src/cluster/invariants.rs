@@ -36,7 +36,7 @@ pub(crate) struct Checks {
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
     damaged: BTreeSet<NodeId>,
-    /// Nodes that have learned of a later generation. They store that as damage.
+    /// Nodes that have learned of a later generation since their last start without damage. They store that as damage.
     superseded: BTreeSet<NodeId>,
     /// The nodes that granted a pre-vote to a candidate in a term.
     pre_votes: BTreeMap<(NodeId, Term), BTreeSet<NodeId>>,
@@ -72,7 +72,9 @@ impl Checks {
         let (storage, term) = (replica.raft().storage(), replica.raft().term());
         let shown = if seen.shown.0 == storage { seen.shown.1 } else { Term(0) };
         *seen = Seen { term, commit: Index(0), now_ms: 0, compared: None, led: None, shown: (storage, shown) };
-        if replica.raft().is_damaged() && !self.damaged.contains(&node) && !self.superseded.contains(&node) {
+        if !replica.raft().is_damaged() {
+            self.superseded.remove(&node);
+        } else if !self.damaged.contains(&node) && !self.superseded.contains(&node) {
             return Err(Violation::DamagedWithoutCause { node });
         }
         // A damaged disk may have lost the vote. Then the node knows of the damage, and does not vote.
