@@ -6,6 +6,7 @@ use std::{
     time::Instant,
 };
 
+use raftdeck_host::telemetry::refusals::RecentRefusals;
 use raftdeck_types::size;
 use tonic::Status;
 
@@ -29,7 +30,12 @@ struct Count {
 }
 
 impl HeldKeys {
-    pub(super) async fn check_share(&self, handle: &Handle, principal: &Principal) -> Result<(), Status> {
+    pub(super) async fn check_share(
+        &self,
+        handle: &Handle,
+        principal: &Principal,
+        refusals: &RecentRefusals,
+    ) -> Result<(), Status> {
         let (Some(user), Some(mut spans)) = (principal.user(), principal.key_spans()) else { return Ok(()) };
         // The keys of a prefix within another one count once.
         spans.dedup_by(|inner, outer| outer.contains(&inner.key));
@@ -53,6 +59,8 @@ impl HeldKeys {
         if count.bytes < share {
             return Ok(());
         }
+        // The user is not named, because all other users may read the status.
+        refusals.limit_reached("the keys of a user have reached its share of memory");
         let [held, share] = [count.bytes, share].map(size::format);
         Err(Status::resource_exhausted(format!(
             "user {user} may add no keys: those under its prefixes hold {held}, its share is {share}"

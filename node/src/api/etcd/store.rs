@@ -299,7 +299,7 @@ impl Store {
             if op.adds()
                 && let Some(caller) = &self.caller
             {
-                self.held.check_share(self.handle(), &caller.principal).await?;
+                self.held.check_share(self.handle(), &caller.principal, &self.context.observer.counts.refusals).await?;
             }
             let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
             let _call = call.transpose().map_err(|_| too_many())?;
