@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::FileExt as _, time::Duration};
 
+use raftdeck_replica::storage::MARK;
 use raftdeck_shared::{
     ids::JobId,
     wire::{NewJob, SnapshotRequest},
@@ -107,4 +108,29 @@ async fn a_single_node_without_its_log_is_not_told_that_all_is_well() {
     fs::remove_file(cluster.path("n1").join("log.db")).unwrap();
     let output = cluster.call(&["recover", "n1", "--merge"]);
     assert!(output.code == 1 && output.out.contains("lost entries of its log"), "{output:?}");
+}
+
+#[test]
+fn an_export_needs_no_member_and_says_if_acknowledged_entries_are_missing() {
+    let cluster = Cluster::with_options("--nodes 1");
+    for line in ["submit echo first --wait", "down"] {
+        cluster.run(line);
+    }
+    let copy = cluster.path("copy");
+    fs::create_dir(&copy).unwrap();
+    for file in fs::read_dir(cluster.data(0)).unwrap().flatten().filter(|file| file.path().is_file()) {
+        fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+    }
+    let export = |name: &str| {
+        cluster.run(&format!("recover gone --merge --data {} --to {}", copy.display(), cluster.path(name).display()))
+    };
+    assert!(!export("whole.backup").contains("INCOMPLETE"));
+
+    // With a later mark, the copy looks as if its databases had lost their ends.
+    cluster.up();
+    for line in ["submit echo second --wait", "down"] {
+        cluster.run(line);
+    }
+    fs::copy(cluster.data(0).join(MARK), copy.join(MARK)).unwrap();
+    assert!(export("short.backup").contains("INCOMPLETE: gone had acknowledged entries"));
 }

@@ -156,14 +156,31 @@ pub(super) enum Reading {
     Found(Vec<LogEnd>),
 }
 
+fn newest_slot(bytes: &[u8], groups: usize) -> Option<(usize, (u64, Vec<LogEnd>))> {
+    (0..SLOTS)
+        .filter_map(|slot| Some((slot, decode_slot(bytes.get(offset(slot, groups)..)?, groups)?)))
+        .max_by_key(|(_, (counter, _))| *counter)
+}
+
+/// The last entry of each group that a node has acknowledged, by the contents of its mark.
+#[must_use]
+pub fn acknowledged_in_mark(bytes: &[u8], groups: usize) -> Option<Vec<Index>> {
+    let (_, (_, ends)) = newest_slot(bytes, groups)?;
+    Some(ends.iter().map(LogEnd::acknowledged).collect())
+}
+
+impl LogEnd {
+    /// Includes the entries that a damaged log has lost.
+    pub(super) fn acknowledged(&self) -> Index {
+        self.hard.damage.map_or(self.last, |damage| damage.until.max(self.last))
+    }
+}
+
 impl Mark {
     pub(super) fn open(file: Box<dyn MarkFile>, groups: usize) -> Result<(Mark, Reading), StorageError> {
         let error = StorageError::io("mark");
         let bytes = file.read().map_err(&error)?;
-        let newest = (0..SLOTS)
-            .filter_map(|slot| Some((slot, decode_slot(bytes.get(offset(slot, groups)..)?, groups)?)))
-            .max_by_key(|(_, (counter, _))| *counter);
-        let (synced, counter, reading) = match newest {
+        let (synced, counter, reading) = match newest_slot(&bytes, groups) {
             Some((slot, (counter, ends))) => {
                 // It may exist only in the page cache.
                 file.write(offset(slot, groups), &encode_slot(counter, &ends)).map_err(&error)?;

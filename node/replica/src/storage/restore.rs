@@ -213,7 +213,7 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
     let Salvaged { end, losses } = finish(salvage, files)?;
     remove(files, INSTALLING)?;
     let mark = &marked[0];
-    let acknowledged = mark.hard.damage.map_or(mark.last, |damage| damage.until.max(mark.last));
+    let acknowledged = mark.acknowledged();
     let damage = (acknowledged > end.index).then_some(Damage { until: acknowledged, term: mark.hard.term });
     let members = end.membership.members();
     Ok(Survivor {

@@ -8,8 +8,9 @@ use raftdeck_control::{
     failure::Failure,
     text::{count, now_ms},
 };
+use raftdeck_raft::Index;
 use raftdeck_replica::storage::{
-    Directory, Files,
+    Directory, Files, MARK, acknowledged_in_mark,
     backup::{self, Exported},
     salvage::Scope,
     sealed::Sealed,
@@ -45,6 +46,16 @@ pub(super) struct Export {
 impl Export {
     pub(super) fn of_set_aside(file: ClusterFile, name: String, directory: Directory) -> Export {
         Export { file, name, directories: vec![directory], scope: Scope::SetAside }
+    }
+
+    /// The last entry that the node has acknowledged. Files that were set aside are not expected to reach it.
+    fn acknowledged(&self, group: GroupId) -> Option<Index> {
+        if self.scope != Scope::All {
+            return None;
+        }
+        let own = &self.directories[0];
+        let mark = own.read_at(MARK, 0, own.size(MARK).ok()??.try_into().ok()?).ok()?;
+        acknowledged_in_mark(&mark, self.file.groups.count)?.get(group.position()).copied()
     }
 
     /// Whether there are files of any group.
@@ -146,7 +157,7 @@ fn describe(
     }
     let generation = state.placement.origin().generation;
     let live_jobs = state.jobs.live_count();
-    let json = json!({
+    let mut json = json!({
         "group": group.0, "last": end.index.0, "term": end.term.0, "generation": generation,
         "jobs": header.jobs, "live_jobs": live_jobs,
         "corrupt_jobs": Vec::from_iter(losses.jobs.iter().map(|job| job.0)),
@@ -157,6 +168,10 @@ fn describe(
         group.0, end.index.0, end.term.0, header.jobs
     )];
     lines.extend(loss_lines(&losses, IDS_SHOWN));
+    if let Some(acknowledged) = export.acknowledged(group).filter(|last| *last > end.index) {
+        json["acknowledged"] = acknowledged.0.into();
+        lines.push(format!("INCOMPLETE: {} had acknowledged entries up to index {}", export.name, acknowledged.0));
+    }
     Ok(Some((Row { json, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
 }
 

@@ -193,9 +193,15 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
         return Ok(Recovery::Groups(group::try_all(&context.target()?, args).await?));
     };
     // The node may have left the cluster file.
-    if let Some(data) = args.data.as_ref().filter(|data| args.set_aside && data.is_dir()) {
+    let only_exports = args.set_aside || (args.merge.is_some() && args.to.is_some());
+    if let Some(data) = args.data.as_ref().filter(|data| only_exports && data.is_dir()) {
         let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
-        return Ok(Recovery::Export(Export::of_set_aside(file, name.clone(), Directory::open(data)?)));
+        let mut export = Export::of_set_aside(file, name.clone(), Directory::open(data)?);
+        if !args.set_aside {
+            export.directories.extend(merge::open_all(args.merge.as_deref().unwrap_or_default())?);
+            export.scope = Scope::All;
+        }
+        return Ok(Recovery::Export(export));
     }
     let cluster_dir = match &args.data {
         Some(_) => None,
