@@ -24,6 +24,7 @@ use raftdeck_control::{
         duration, ms, now_ms,
         row::Row,
         table::{self, Columns},
+        values::date_time,
     },
 };
 use raftdeck_shared::{
@@ -54,11 +55,12 @@ pub struct Listing {
     json: Value,
     rows: Vec<Row>,
     missing: Vec<Missing>,
+    footer: Option<String>,
 }
 
 impl Listing {
     fn new(json: Value, rows: impl IntoIterator<Item = Row>) -> Listing {
-        Listing { json, rows: rows.into_iter().collect(), missing: Vec::new() }
+        Listing { json, rows: rows.into_iter().collect(), missing: Vec::new(), footer: None }
     }
 
     fn without(self, missing: impl IntoIterator<Item = Missing>) -> Listing {
@@ -77,9 +79,15 @@ impl<S: Source> Execute for List<S> {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let Listing { json, rows, missing } = self.source.read(context.target()?).await?;
+        let Listing { json, rows, missing, footer } = self.source.read(context.target()?).await?;
         let read = Partial { found: rows, missing };
-        read.print(&context.out, json, || table::weighted(self.source.columns(), context.out.columns, &read.found))?;
+        read.print(&context.out, json, || {
+            let table = table::weighted(self.source.columns(), context.out.columns, &read.found);
+            match footer {
+                Some(footer) => format!("{table}\n{footer}"),
+                None => table,
+            }
+        })?;
         Ok(Outcome::PRINTED)
     }
 
@@ -213,7 +221,13 @@ impl Source for Backups {
 
     async fn read(&self, target: Target) -> Result<Listing, Failure> {
         let Partial { found, missing } = audit::latest(&Reader::of(&target)?, audit::BACKUP_TEXT).await?;
-        Ok(Listing::new(json!({ "backups": found }), found.iter().map(audit::Entry::row)).without(missing))
+        // A request may still fail on the caller's machine.
+        let last_ms =
+            View::gather(&target).await.statuses().map(|status| status.last_backup_ms).max().filter(|ms| *ms > 0);
+        let footer = Some(format!("last complete backup: {}", last_ms.map_or_else(|| "none".to_owned(), date_time)));
+        let listing =
+            Listing::new(json!({ "backups": found, "last_complete_ms": last_ms }), found.iter().map(audit::Entry::row));
+        Ok(Listing { footer, missing, ..listing })
     }
 }
 

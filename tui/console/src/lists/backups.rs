@@ -1,4 +1,4 @@
-//! The backups that were taken, as far as the audit logs have them.
+//! The backups that were requested, as far as the audit logs have them.
 
 use raftdeck_control::read::audit::BACKUP_TEXT;
 
@@ -9,7 +9,7 @@ use super::{
 
 pub(crate) const LIST: List = List {
     name: "backups",
-    about: "when backups were taken, and by whom",
+    about: "when backups were requested, and by whom",
     read: Some(|reader, _| Box::pin(audit::read(reader, BACKUP_TEXT))),
     empty: "none among the last requests (A takes one)",
     actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],

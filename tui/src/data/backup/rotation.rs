@@ -1,10 +1,11 @@
 //! `backup --keep`: dated files in a folder, of which the oldest are deleted.
 //!
 //! Invariant: a backup is deleted only after a newer one is on the disk, and only if its name is one that this cluster's series gives.
-//! The last backup before the cluster started empty, or was recovered, is never deleted.
+//! The last backup before the cluster started empty, or any group was recovered, is never deleted.
 
 use std::{
     fs::{self, DirBuilder},
+    io::Seek as _,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     time::Duration,
@@ -38,8 +39,18 @@ pub(super) fn new_draft(directory: &Path) -> anyhow::Result<NamedTempFile> {
     Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
 }
 
-fn header_of(path: &Path) -> Option<BackupHeader> {
-    read_header(&mut fs::File::open(path).ok()?).ok()
+/// Returns the header of each group, as far as they can be read.
+fn headers_of(path: &Path) -> Vec<BackupHeader> {
+    let mut headers = Vec::new();
+    let Ok(mut file) = fs::File::open(path) else { return headers };
+    while let Ok(header) = read_header(&mut file) {
+        let has_skipped = i64::try_from(header.bytes).is_ok_and(|bytes| file.seek_relative(bytes).is_ok());
+        headers.push(header);
+        if !has_skipped {
+            break;
+        }
+    }
+    headers
 }
 
 /// Whether `next` may lack the history of an earlier backup. Releases up to 0.4.0 recorded no origin, but that of `next` has its time.
@@ -83,7 +94,7 @@ impl Series {
         others.push(written.to_owned());
         for pair in others.windows(2).take(surplus) {
             let path = &pair[0];
-            if !header_of(path).zip(header_of(&pair[1])).is_some_and(|(own, next)| begins_anew(&own, &next)) {
+            if !headers_of(path).iter().zip(&headers_of(&pair[1])).any(|(own, next)| begins_anew(own, next)) {
                 fs::remove_file(path).with_context(|| path.display().to_string())?;
             }
         }
@@ -133,6 +144,23 @@ mod tests {
             });
             assert_eq!(paths.map(|path| path.exists()), [false, true, false, false, true, true]);
         }
+    }
+
+    #[test]
+    fn the_last_backup_before_the_recovery_of_any_group_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let series = Series::new(directory.path(), "shop", 1);
+        let group = |origin| {
+            let header = BackupHeader { origin, bytes: 4, ..BackupHeader::default() };
+            [&raftdeck_replica::storage::backup::preface(&header)[..], b"data"].concat()
+        };
+        let paths = [(1, 7), (2, 7), (3, 8), (4, 8)].map(|(at_ms, origin)| {
+            let path = series.path_at(at_ms);
+            fs::write(&path, [group(1), group(origin)].concat()).unwrap();
+            series.prune(&path).unwrap();
+            path
+        });
+        assert_eq!(paths.map(|path| path.exists()), [false, true, false, true]);
     }
 
     #[test]

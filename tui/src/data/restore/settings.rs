@@ -62,6 +62,7 @@ pub(super) enum Loss {
     },
     /// `keep_finished` counted for each group.
     RetentionScope,
+    SizeBound(u64),
     Handler(String),
 }
 
@@ -81,6 +82,7 @@ impl fmt::Display for Loss {
             }
             Loss::LogCompaction { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
             Loss::RetentionScope => f.write_str("keep_finished_per was \"group\" and would be \"cluster\""),
+            Loss::SizeBound(mb) => write!(f, "keep_finished_mb was {mb}, and its default may be lower"),
             Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
         }
     }
@@ -95,10 +97,12 @@ pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
             losses.extend((new < old).then_some(Loss::LogCompaction { setting, old, new }));
         }
     }
-    if let (Some(old), Some(new)) = (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb)
-        && new < old
-    {
-        losses.push(Loss::LogCompaction { setting: "keep_finished_mb".to_owned(), old, new });
+    match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
+        (Some(old), Some(new)) if new < old => {
+            losses.push(Loss::LogCompaction { setting: "keep_finished_mb".to_owned(), old, new });
+        }
+        (Some(old), None) => losses.push(Loss::SizeBound(old)),
+        _ => {}
     }
     if counts_per_group(old) && !counts_per_group(new) {
         losses.push(Loss::RetentionScope);
@@ -225,6 +229,13 @@ mod tests {
         let old = file("[jobs]\nkeep_finished_per = 'group'");
         assert_eq!(losses(&old, &file("")), [Loss::RetentionScope]);
         assert_eq!(losses(&file(""), &old), []);
+    }
+
+    #[test]
+    fn a_size_bound_does_not_silently_return_to_its_default() {
+        let mut old = file("");
+        old.jobs.keep_finished_mb = Some(9_000);
+        assert_eq!(losses(&old, &file("")), [Loss::SizeBound(9_000)]);
     }
 
     #[test]
