@@ -6,3 +6,4 @@ mod client;
 mod describe;
 mod generated;
 mod search;
+mod steps;

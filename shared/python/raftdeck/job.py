@@ -16,13 +16,16 @@ from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
 from .client import Client
-from .errors import Refused
+from .errors import NotDone, Refused, Unknown
 from .leases import RELEASED, End, Outcome, error_text, logged, logger
 from .values import Value, cut, to_bytes
 
 # Limits of the cluster.
 LOG_LINES_MAX = 20
 LOG_LINE_BYTES_MAX = 256
+
+# In seconds.
+REPORT_AGAIN_AFTER = 0.2
 
 
 class Snooze(Exception):
@@ -84,6 +87,8 @@ class Job:
         self._steps_changed = threading.Condition()
         self._interrupted = threading.Event()
         self._interrupted_at = float("inf")
+        self._awaits_cluster = False
+        self._worker_stopped = threading.Event()
         self._task: Future[Value] | None = None  # of an async handler
         self._reason = ""
         self._progress = self._reported = (0, 0)
@@ -126,12 +131,30 @@ class Job:
     def _record(self, name: str, value: Value) -> bytes:
         try:
             step = wire.Step(name=name, value=to_bytes(value))
-            self._report(wire.Progress(steps=[step]))
+            self._report_step(step)
         except (Refused, TypeError, ValueError) as error:
             if not isinstance(error, Refused) or error.code in (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE):
                 self._unstorable.append((name, error))
             raise
         return step.value
+
+    def _report_step(self, step: wire.Step) -> None:
+        """Waits out an outage, as the outcome of a job does. Otherwise the next attempt would repeat the step."""
+        self._awaits_cluster = True
+        try:
+            while True:
+                try:
+                    return self._report(wire.Progress(steps=[step]))
+                except (NotDone, Unknown):
+                    if self._worker_stopped.wait(REPORT_AGAIN_AFTER):
+                        raise
+        finally:
+            if self._reason:  # The handler could not stop meanwhile.
+                self._interrupted_at = time.monotonic()
+            self._awaits_cluster = False
+
+    def _has_ignored_stop_for(self, seconds: float) -> bool:
+        return not self._awaits_cluster and time.monotonic() - self._interrupted_at >= seconds
 
     def _count_steps(self, change: int) -> None:
         with self._steps_changed:

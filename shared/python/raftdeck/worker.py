@@ -189,6 +189,7 @@ class Worker:
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
             job = Job(self._client, lease.job)
+            job._worker_stopped = self._stopped
             with self._changed:
                 self._running.add(job)
             threading.Thread(target=self._execute, args=(job, lease), daemon=True).start()
@@ -233,7 +234,7 @@ class Worker:
             return list(self._running)
 
     def _notice_stuck(self) -> None:
-        stuck = {job for job in self._jobs() if time.monotonic() - job._interrupted_at >= STUCK_AFTER}
+        stuck = {job for job in self._jobs() if job._has_ignored_stop_for(STUCK_AFTER)}
         for job in stuck - self._stuck:
             text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING

@@ -90,7 +90,7 @@ impl Job {
         }
         let value = work.await?;
         let progress = Progress { steps: [(name.into(), value.clone())].into(), ..Progress::default() };
-        match self.send(&progress, STEP_REPORT_TIMEOUT).await {
+        match self.send_step(&progress).await {
             Ok(()) => Ok(value),
             Err(refusal @ ClientError::Refused { code: Code::InvalidArgument | Code::OutOfRange, .. }) => {
                 Err(JobError::Discard(format!("step {name:?} cannot be recorded: {refusal}")))
@@ -163,6 +163,18 @@ impl Job {
         // With more steps, the cluster refuses the report anyway.
         if unsent.steps.len() <= STEPS_MAX {
             unsent.add(progress);
+        }
+    }
+
+    /// Waits out an outage for as long as the job may run, because the next attempt would repeat the step.
+    async fn send_step(&self, progress: &Progress) -> Result<(), ClientError> {
+        loop {
+            match self.send(progress, STEP_REPORT_TIMEOUT).await {
+                Err(ClientError::NotDone(_) | ClientError::Unknown(_)) if self.lease().stop_reason().is_none() => {
+                    sleep(REPORT_EVERY).await;
+                }
+                decided => return decided,
+            }
         }
     }
 
