@@ -54,6 +54,14 @@ def test_a_task_that_raises_is_a_failed_job_and_can_be_retried(node, application
     assert result.get(TIMEOUT) == "second run"
 
 
+def test_a_retry_runs_a_delayed_task_early(node, application):
+    own = application()
+    own.start()
+    result = own.task("add", 1, 1, countdown=3600).delay()
+    node.client.retry(job_of(node.client, result).id)
+    assert result.get(TIMEOUT) == 2
+
+
 def test_a_revoke_cancels_the_job_and_a_cancel_revokes_the_task(node, application):
     own = application()
     revoked = own.task("add", 1, 1, countdown=3600).delay()

@@ -11,10 +11,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Refused, Worker, keeper, wire
+from raftdeck import AsyncClient, Client, Job, NotDone, Refused, Unknown, Worker, keeper, wire
 from test_worker import events
 
 FORKS = """
@@ -226,6 +227,21 @@ def test_an_async_handler_runs_and_is_cancelled(start, run_job):
     assert run_job({"seconds": 0}).result == b'{"slept":true}'
     job = run_job({"seconds": 600}, timeout_ms=300, max_attempts=1)
     until(lambda: cancelled == [job.id])
+
+
+def test_a_step_is_reported_until_the_outage_ends_or_the_worker_stops():
+    client = Mock()
+    client.call.side_effect = [NotDone("down"), Unknown("silent"), None, NotDone("down")]
+    job = Job(client, wire.ClaimedJob(id=1))
+    assert job.step("charge", lambda: job._interrupt("unrenewed") or "paid") == b"paid"
+    job = Job(client, wire.ClaimedJob(id=2))
+    with pytest.raises(NotDone):
+        job.step("mail", job._worker_stopped.set)
+
+
+def test_a_url_is_no_address():
+    with pytest.raises(ValueError, match="expected an address as HOST:PORT, got 'http://localhost:7101'"):
+        Client("http://localhost:7101")
 
 
 def test_what_a_retry_cannot_mend_is_not_retried(start, run_job):

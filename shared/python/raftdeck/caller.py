@@ -30,6 +30,7 @@ from .forks import PerProcess
 from .plain_grpc import Failed, NotSent
 from .pool import Pool
 from .search import AttemptAtGuess, Guess, Nodes, split
+from .sockets import authority
 from .steps import Step, Steps, run, run_async, sleep, time_left
 from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
 
@@ -75,6 +76,8 @@ class Caller:
         addresses = split(addresses) if isinstance(addresses, str) else list(addresses)
         if not addresses:
             raise ValueError("expected the address of at least one node")
+        if all("://" in authority(address) for address in addresses):
+            raise ValueError(f"expected an address as HOST:PORT, got {addresses[0]!r}")
         if bool(cert) != bool(key):
             raise ValueError("expected both cert and key, or neither")
         if token and token_file:

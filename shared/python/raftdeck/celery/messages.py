@@ -30,6 +30,9 @@ SPARE_ATTEMPTS = 1
 # A client repeats a message only until its call returns. In seconds.
 CLIENT_REPEATS_WITHIN = 600
 
+# A worker whose clock is behind by at most so many seconds waits for the `eta` by its own clock.
+CLOCKS_DIFFER = 2
+
 # Properties of a message. The second replaces the first on delivery, so that publishing it again makes a new job.
 SENT = "raftdeck_sent"
 RECEIVED = "raftdeck"
@@ -84,6 +87,14 @@ def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
         properties[RECEIVED][MAY_HAVE_RUN] = True
     properties["delivery_info"]["redelivered"] = job.attempt > 1
     return message
+
+
+def make_due(message: Message) -> None:
+    """The cluster decides when a job is due. After an early `retry`, Celery would hold it until its `eta`."""
+    eta = message["headers"].get("eta")
+    run_at_ms = _run_at_ms(str(eta)) if eta else None
+    if run_at_ms and run_at_ms / 1000 > time.time() + CLOCKS_DIFFER:
+        message["headers"]["eta"] = datetime.now(timezone.utc).isoformat()
 
 
 def receipt(request: Any) -> dict[str, int]:
