@@ -43,6 +43,14 @@ fn started_in(stat: &str) -> Option<&str> {
     started.filter(|_| !has_ended)
 }
 
+/// Whether this process ignores SIGHUP, as under `nohup`.
+#[must_use]
+pub fn ignores_hangup() -> Option<bool> {
+    let ignored: u64 = field(&read(process::id(), "stat")?, 33)?.parse().ok()?;
+    // The lowest bit stands for signal 1.
+    Some(ignored & 1 == 1)
+}
+
 /// The name of the program of a process: its first 15 bytes.
 #[must_use]
 pub fn program(pid: u32) -> Option<String> {

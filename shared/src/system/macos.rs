@@ -50,6 +50,12 @@ pub fn started(pid: u32) -> Option<String> {
     read(pid, nothing(), |process| process.start_time().to_string())
 }
 
+/// Whether this process ignores SIGHUP. No safe interface tells that.
+#[must_use]
+pub fn ignores_hangup() -> Option<bool> {
+    None
+}
+
 /// The name of the program of a process.
 #[must_use]
 pub fn program(pid: u32) -> Option<String> {

@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use raftdeck_shared::system::ignores_hangup;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{caller::Caller, failure::Failure};
@@ -24,7 +25,8 @@ pub struct Signals(Option<Handlers>);
 struct Handlers {
     interrupt: Signal,
     terminate: Signal,
-    hangup: Signal,
+    /// `None` under `nohup`: a handler would end its protection, also for child processes.
+    hangup: Option<Signal>,
 }
 
 impl Signals {
@@ -32,7 +34,7 @@ impl Signals {
         Ok(Signals(Some(Handlers {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
+            hangup: if ignores_hangup() == Some(true) { None } else { Some(signal(SignalKind::hangup())?) },
         })))
     }
 
@@ -50,7 +52,7 @@ impl Signals {
                     return "interrupted";
                 },
                 _ = handlers.terminate.recv() => return "terminated",
-                _ = handlers.hangup.recv() => return "the terminal was closed",
+                Some(()) = async { handlers.hangup.as_mut()?.recv().await } => return "the terminal was closed",
             }
         }
     }

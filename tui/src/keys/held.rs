@@ -17,8 +17,13 @@ use raftdeck_shared::{
 };
 use tokio::{
     process::{Child, Command},
-    time::timeout,
+    time::{sleep, timeout},
 };
+
+/// The time between SIGTERM and SIGKILL.
+const GRACE: Duration = Duration::from_secs(5);
+
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// What a command holds while it runs.
 pub struct Hold<'a> {
@@ -101,7 +106,14 @@ impl Running {
     async fn stop(&mut self) {
         self.terminated = with_descendants(self.child.id());
         self.terminated.iter().for_each(Process::terminate);
-        let _ = timeout(Duration::from_secs(5), self.child.wait()).await;
+        let all_ended = async {
+            let _ = self.child.wait().await;
+            // A shell ends at once, while the program that it has started cleans up.
+            while self.terminated.iter().any(Process::is_alive) {
+                sleep(POLL_EVERY).await;
+            }
+        };
+        let _ = timeout(GRACE, all_ended).await;
     }
 }
 

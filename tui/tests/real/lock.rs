@@ -51,3 +51,24 @@ async fn a_child_that_ignores_sigterm_does_not_outlive_the_lock() {
     holder.wait().unwrap();
     wait_for("the end of the child", TIMEOUT, async || wanted(child.is_alive(), |is_alive| !is_alive)).await;
 }
+
+#[test]
+fn a_program_behind_a_shell_has_time_to_clean_up() {
+    let cluster = Cluster::with_options("--nodes 1");
+    let script = r#"sh -c 'trap "sleep 0.3; echo clean; exit" TERM; echo ready; while :; do sleep 0.1; done' & wait"#;
+    let mut holder = lock(&cluster, script);
+    assert_eq!(first_line(holder.stdout.as_mut()), "ready");
+    Process::of(holder.id()).unwrap().terminate();
+    assert_eq!(holder.wait_with_output().unwrap().stdout, b"clean\n");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_hangup_ends_no_command_under_nohup() {
+    let cluster = Cluster::with_options("--nodes 1");
+    let plain = cluster.command(&[]);
+    let mut command = std::process::Command::new("nohup");
+    command.arg(plain.get_program()).args(plain.get_args());
+    let output = command.args(["lock", "name", "--", "sh", "-c", "kill -HUP $PPID $$; echo done"]).output().unwrap();
+    assert!(output.status.success() && output.stdout == b"done\n", "{output:?}");
+}
