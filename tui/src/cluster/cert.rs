@@ -23,9 +23,11 @@ use raftdeck_control::{
     text::{Table, count, host, nearest::nearest},
 };
 use raftdeck_shared::{
-    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_certificates},
+    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_authorities, read_certificates},
     cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
+    issuer,
+    wire::UsersReply,
 };
 use serde_json::json;
 
@@ -115,7 +117,7 @@ impl Change for Ca {
 pub struct Node {
     /// Name of the node
     node: Option<String>,
-    /// Additional host names and IP addresses for the certificate [default: those of its last certificate]
+    /// Additional host names and IP addresses for the certificate [default: those of its last certificate, or those that all other nodes share]
     #[arg(requires = "node", value_parser = host_or_wildcard)]
     hosts: Vec<String>,
     /// Days until it expires
@@ -131,7 +133,7 @@ impl Change for Node {
     type Plan = (Place, Vec<NodeEntry>);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Place::with_ca(&context.cluster_args)
+        Place::with_ca(context).await
     }
 
     fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -154,7 +156,7 @@ impl Change for Node {
         let ca = CertificateAuthority::open(&place.directory)?;
         let mut made = Vec::new();
         for node in &nodes {
-            ca.sign_node(&place.file.cluster_id, node, &self.hosts, DAY * self.days)?;
+            ca.sign_node(&place.file, node, &self.hosts, DAY * self.days)?;
             made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
         }
         place.print_files(&made, &context.out)?;
@@ -189,7 +191,7 @@ impl Change for All {
     }
 
     async fn apply(&self, (place, needed): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        needed.issue(&place.directory, &place.file.cluster_id)?;
+        needed.issue(&place.directory, &place.file)?;
         list(&place.directory, &context.out)?;
         refresh_machines(&place.path, &place.file, &context.out)?;
         Ok(Outcome::PRINTED)
@@ -211,7 +213,7 @@ impl Change for Renew {
     type Plan = Place;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Place::with_ca(&context.cluster_args)
+        Place::with_ca(context).await
     }
 
     fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -270,6 +272,8 @@ pub struct Place {
     file: ClusterFile,
     directory: PathBuf,
     existing: Vec<Listed>,
+    /// The running cluster does not trust every CA of the directory.
+    has_unknown_ca: bool,
 }
 
 impl Place {
@@ -278,13 +282,23 @@ impl Place {
         let file = ClusterFile::load(&path)?;
         let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
         let existing = listed(&directory).unwrap_or_default();
-        Ok(Place { path, file, directory, existing })
+        Ok(Place { path, file, directory, existing, has_unknown_ca: false })
     }
 
     /// Fails unless the directory has a CA that can sign.
-    fn with_ca(cluster_args: &ClusterArgs) -> Result<Place, Failure> {
-        let place = Place::find(cluster_args)?;
+    async fn with_ca(context: &Context) -> Result<Place, Failure> {
+        let mut place = Place::find(&context.cluster_args)?;
         CertificateAuthority::open(&place.directory)?.time_left()?;
+        let own = &read_authorities(&place.directory.join(AUTHORITIES))?.roots;
+        // Only a rotation has several. The cluster may be down, and an older release names none.
+        if own.len() > 1
+            && let Some(cluster) = client::connect(context, &place)
+            && let Ok(UsersReply { trusted_issuers, .. }) = cluster.client.users(cluster.timeout).await
+            && !trusted_issuers.is_empty()
+        {
+            place.has_unknown_ca =
+                own.iter().any(|ca| !trusted_issuers.contains(&issuer::id(&place.file.cluster_id, ca)));
+        }
         Ok(place)
     }
 
@@ -292,11 +306,17 @@ impl Place {
     fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
         let replaced = Vec::from_iter(self.existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
         let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
-        Preview::new(
+        let mut preview = Preview::new(
             format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.directory.display()),
             now,
             after,
-        )
+        );
+        if self.has_unknown_ca {
+            preview.warnings.push(format!(
+                "the leader does not trust the new CA yet, and refuses its certificates until it has this {AUTHORITIES}"
+            ));
+        }
+        preview
     }
 
     fn print_files(&self, made: &[String], out: &Out) -> Result<(), Failure> {
@@ -338,7 +358,7 @@ pub(super) fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Opti
 fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
     let (ca, mut made) = (CertificateAuthority::open(directory)?, Vec::new());
     for node in &file.nodes {
-        ca.sign_node(&file.cluster_id, node, &[], lasts)?;
+        ca.sign_node(file, node, &[], lasts)?;
         made.push(format!("node.{}", node.name));
     }
     for path in paths(directory)? {

@@ -183,7 +183,7 @@ fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, R
     let file = ClusterFile::load(path).map_err(|error| error.message)?;
     let directory = path.with_file_name(cert::DIRECTORY);
     let ca = CertificateAuthority::create(&directory, CA_LASTS)?;
-    file.nodes.iter().try_for_each(|node| ca.sign_node(&file.cluster_id, node, also, CERTIFICATE_LASTS))?;
+    file.nodes.iter().try_for_each(|node| ca.sign_node(&file, node, also, CERTIFICATE_LASTS))?;
     for (name, role) in clients {
         ca.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LASTS)?;
     }

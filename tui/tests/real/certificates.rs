@@ -151,6 +151,36 @@ async fn init_writes_a_directory_for_each_machine_from_which_its_node_starts() {
     assert_eq!(call(&["cert", "renew"]).code, 0);
     let read = |path: &str| fs::read(cluster.path(path)).unwrap();
     assert_eq!(read("new/certs/node.n2.crt"), read("new/machines/n2/certs/node.n2.crt"));
+
+    // The machines get no copy of the new CA.
+    let copy = cluster.path("copy");
+    fs::create_dir(&copy).unwrap();
+    for name in ["certs", "cluster.toml"] {
+        fs::rename(cluster.path("new").join(name), copy.join(name)).unwrap();
+    }
+    let file = copy.join("cluster.toml").display().to_string();
+    let cert = |words: &[&str]| Cluster::call_elsewhere(&[&["--cluster", &file, "cert"], words].concat());
+    assert_eq!(cert(&["ca", "--replace"]).code, 0);
+    let warns = async || {
+        raftdeck_test_support::wait::wanted(cert(&["renew", "--dry-run"]), |preview| {
+            preview.out.contains("does not trust the new CA")
+        })
+    };
+    raftdeck_test_support::wait::wait_for("a warning", super::TIMEOUT, warns).await;
+}
+
+#[test]
+fn an_added_node_gets_the_names_that_all_others_share() {
+    let cluster = Cluster::empty();
+    let output = cluster.path("new").display().to_string();
+    let init = ["init", "127.0.0.2", "127.0.0.3", "--also", "lb.test", "--round-trip", "1ms", "--output", &output];
+    assert_eq!(Cluster::call_elsewhere(&init).code, 0);
+    let file = format!("{output}/cluster.toml");
+    let added = "[[nodes]]\nid = 3\napi = '127.0.0.4:7101'\npeer = '127.0.0.4:7201'\njoins = true\n";
+    fs::write(&file, fs::read_to_string(&file).unwrap() + added).unwrap();
+    assert_eq!(Cluster::call_elsewhere(&["--cluster", &file, "cert", "all"]).code, 0);
+    let hosts = hosts_in(&cluster.path("new/certs/node.n3.crt"));
+    assert!(hosts.contains("lb.test") && !hosts.contains("127.0.0.2"), "{hosts:?}");
 }
 
 #[test]

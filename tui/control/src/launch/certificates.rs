@@ -147,13 +147,41 @@ impl CertificateAuthority {
     }
 
     /// Makes the certificate of a node, which also names its hosts. Without further `hosts`, it keeps those of the one before.
-    pub fn sign_node(&self, cluster: &str, node: &NodeEntry, hosts: &[String], lasts: Duration) -> Result<(), String> {
+    pub fn sign_node(
+        &self,
+        cluster: &ClusterFile,
+        node: &NodeEntry,
+        hosts: &[String],
+        lasts: Duration,
+    ) -> Result<(), String> {
         let files = Files::of_node(&self.directory, &node.name);
         let mut all = hosts_of_node(node);
-        all.extend(if hosts.is_empty() { hosts_in(&files.certificate) } else { hosts.iter().cloned().collect_set() });
+        if !hosts.is_empty() {
+            all.extend(hosts.iter().cloned());
+        } else if files.certificate.exists() {
+            all.extend(hosts_in(&files.certificate));
+        } else {
+            all.extend(self.shared_hosts(cluster));
+        }
         all.extend(LOCAL_HOSTS.map(str::to_owned));
-        let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Node(node.id) };
+        let identity = Identity { cluster: cluster.cluster_id.clone(), owner: Owner::Node(node.id) };
         self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lasts)
+    }
+
+    /// The names that the certificates of several nodes all have beside their own, such as that of a load balancer.
+    fn shared_hosts(&self, cluster: &ClusterFile) -> BTreeSet<String> {
+        let mut additional = Vec::new();
+        for node in &cluster.nodes {
+            let certificate = Files::of_node(&self.directory, &node.name).certificate;
+            if certificate.exists() {
+                additional.push(&hosts_in(&certificate) - &hosts_of_node(node));
+            }
+        }
+        // The names of a single certificate may be those of its machine.
+        if additional.len() < 2 {
+            return BTreeSet::new();
+        }
+        additional.into_iter().reduce(|shared, hosts| &shared & &hosts).unwrap_or_default()
     }
 
     /// Makes the certificate of a client.
@@ -228,7 +256,7 @@ impl CertificateAuthority {
 /// Makes what a cluster of this machine still needs: an authority, and a certificate for each node and for the commands.
 /// Certificates that are of no use any more, or will soon be, are replaced.
 pub fn complete(directory: &Path, file: &ClusterFile) -> Result<(), String> {
-    Needed::find(directory, file)?.issue(directory, &file.cluster_id)
+    Needed::find(directory, file)?.issue(directory, file)
 }
 
 /// What [`complete`] would make.
@@ -271,7 +299,7 @@ impl Needed {
         files
     }
 
-    pub fn issue(&self, directory: &Path, cluster: &str) -> Result<(), String> {
+    pub fn issue(&self, directory: &Path, cluster: &ClusterFile) -> Result<(), String> {
         if self.files().is_empty() {
             return Ok(());
         }
@@ -284,7 +312,7 @@ impl Needed {
             ca.sign_node(cluster, node, &[], CERTIFICATE_LASTS)?;
         }
         if self.own_client {
-            ca.sign_client(cluster, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS)?;
+            ca.sign_client(&cluster.cluster_id, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS)?;
         }
         Ok(())
     }

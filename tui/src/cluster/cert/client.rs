@@ -43,7 +43,7 @@ impl Change for Client {
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         check_name("client", &self.name).map_err(Failure::Usage)?;
-        let place = Place::with_ca(&context.cluster_args)?;
+        let place = Place::with_ca(context).await?;
         if let Some(cluster) = connect(context, &place)
             && let Some(list) = context.for_hint(AccessList::read(&cluster)).await
         {
