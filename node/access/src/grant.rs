@@ -29,11 +29,16 @@ impl Grant {
 
     /// The prefixes of the keys that a limited user may use. If it names none, each of its queues has a folder for Celery.
     pub fn usable_prefixes(&self) -> BTreeSet<String> {
-        let of_queues = self.queues.iter().map(|queue| format!("celery/queues/{queue}/"));
+        let of_queues = self.queues.iter().map(|queue| celery_prefix(queue));
         if self.key_prefixes.is_empty() { of_queues.collect_set() } else { self.key_prefixes.clone() }
     }
 
     pub fn is_limited(&self) -> bool {
         !self.queues.is_empty() || !self.key_prefixes.is_empty()
     }
+}
+
+/// The prefix of the keys that Celery keeps for a queue.
+pub fn celery_prefix(queue: &str) -> String {
+    format!("celery/queues/{queue}/")
 }

@@ -5,6 +5,7 @@ mod request;
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_access::celery_prefix;
 use raftdeck_control::{
     commands::{
         ActionKind, Change, Chosen, Cluster, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview,
@@ -143,6 +144,19 @@ fn widened(user: &wire::User, new: &wire::Grant) -> Vec<String> {
     warnings
 }
 
+/// A user with queues has Celery's keys of those only while it names no prefixes.
+fn lost_celery_keys(name: &str, old: &wire::Grant, new: &wire::Grant) -> Option<String> {
+    if !old.key_prefixes.is_empty() || new.key_prefixes.is_empty() {
+        return None;
+    }
+    let mut lost = Vec::from_iter(old.queues.iter().map(|queue| celery_prefix(queue)));
+    lost.retain(|prefix| !new.key_prefixes.iter().any(|kept| prefix.starts_with(kept)));
+    if lost.is_empty() {
+        return None;
+    }
+    Some(format!("user {name} loses Celery's keys; to keep them, add --key-prefix {}", lost.join(",")))
+}
+
 fn is_limited(grant: &wire::Grant) -> bool {
     !grant.queues.is_empty() || !grant.key_prefixes.is_empty()
 }
@@ -176,6 +190,9 @@ impl Change for Set {
                 preview.changes = Difference::between(grant_values(&old), grant_values(&new));
             }
             preview.warnings = if self.merge.is_set { dropped_by_merge(name, &old, &new) } else { widened(user, &new) };
+            if !user.disabled {
+                preview.warnings.extend(lost_celery_keys(name, &old, &new));
+            }
         }
         if let Some(list) = &facts.list {
             preview.hints.extend(similar_name(name, list.names()));

@@ -225,3 +225,14 @@ fn empty_nodes_recover_what_they_set_aside_only_for_an_admin_of_that_data() {
         assert!(cluster.run(&format!("job {job}")).contains("kept"));
     }
 }
+
+#[test]
+fn rights_that_nobody_has_named_are_shown() {
+    let cluster = Cluster::with_options("--tls --nodes 1");
+    cluster.run("user set shop --role worker --queue mail");
+    assert!(cluster.run("user list").contains("Celery's"));
+    let warning = "add --key-prefix celery/queues/mail/";
+    assert!(cluster.run("user set shop --merge --key-prefix shop/ --dry-run").contains(warning));
+    assert!(!cluster.run("user set shop --merge --key-prefix shop/,celery/ --dry-run").contains(warning));
+    assert!(call(&cluster, "", "user list").err.contains("RAFTDECK_TOKEN is empty"));
+}

@@ -123,6 +123,11 @@ impl ClusterArgs {
         self.cluster.is_some() || !self.connect.is_empty()
     }
 
+    /// Whether the only credential is an empty `RAFTDECK_TOKEN`, as after `$(cat FILE)` has failed.
+    pub(crate) fn has_only_empty_token(&self) -> bool {
+        std::env::var_os("RAFTDECK_TOKEN").is_some() && !self.ignores_environment && !self.names_credentials()
+    }
+
     fn names_credentials(&self) -> bool {
         let is_in_environment = variable("RAFTDECK_CERT").is_some() || variable("RAFTDECK_TOKEN").is_some();
         self.cert.is_some() || self.token_file.is_some() || (is_in_environment && !self.ignores_environment)

@@ -136,6 +136,12 @@ impl Context {
             Some(target) => target,
             None => {
                 let target = self.find()?;
+                let has_tls = target.file.as_ref().is_some_and(|file| file.tls.is_some());
+                if has_tls && self.out.caller.is_command_line() && self.cluster_args.has_only_empty_token() {
+                    self.out
+                        .caller
+                        .tell("warning: RAFTDECK_TOKEN is empty, so this uses the cluster's own client certificate");
+                }
                 self.found.get_or_init(|| target)
             }
         };

@@ -94,7 +94,7 @@ pub fn role_list(roles: &[impl ToString]) -> String {
 fn key_list(grant: &Grant) -> String {
     match &grant.key_prefixes[..] {
         [] if grant.queues.is_empty() => "all".into(),
-        [] => "none".into(),
+        [] => "Celery's".into(),
         prefixes => Vec::from_iter(prefixes.iter().map(|prefix| format!("{prefix}*"))).join(", "),
     }
 }
