@@ -33,7 +33,7 @@ pub(super) fn with_fields(row: Row, finding: &Finding) -> Row {
         .toned("severity", finding.severity().name(), tone(finding))
         .field("since", finding.since_ms.map(Value::Time))
         .field("cause", finding.kind.name())
-        .field("problem", &*finding.detail)
+        .field("problem", finding.summary())
         .toned("remedy", finding.remedy(), Tone::Key)
         .field("effects", effects.join("\n"))
         .field("groups", groups.join(" "))

@@ -158,7 +158,16 @@ impl Finding {
                 format!("no quorum; {}", self.detail)
             }
             kind if kind.is_connection_failure() => format!("unreachable ({}): {}", kind.name(), self.detail),
-            _ => self.detail.clone(),
+            _ => self.summary(),
+        }
+    }
+
+    /// The detail, for a place without room for the effects. Refused writes matter more than their cause.
+    pub fn summary(&self) -> String {
+        if self.effects.iter().any(|effect| effect.kind == Kind::WritesRefused) {
+            format!("writes are refused; {}", self.detail)
+        } else {
+            self.detail.clone()
         }
     }
 

@@ -29,6 +29,8 @@ const ONGOING: u64 = u64::MAX;
 pub struct Incident {
     pub finding: Finding,
     until_ms: u64,
+    /// The node has recorded it itself, so it did not only seem down to an isolated peer.
+    is_downtime: bool,
 }
 
 impl Incident {
@@ -52,7 +54,8 @@ impl Incident {
     fn is_continued_by(&self, next: &Incident) -> bool {
         let own = &self.finding;
         let other = &next.finding;
-        if own.kind.is_of_work() && other.kind.is_of_work() {
+        let are_schedules = own.kind == Kind::ScheduleFailing && other.kind == Kind::ScheduleFailing;
+        if own.kind.is_of_work() && other.kind.is_of_work() && !are_schedules {
             return own.queue == other.queue
                 && (own.handler == other.handler || own.handler.is_empty() || other.handler.is_empty());
         }
@@ -61,7 +64,7 @@ impl Incident {
 
     fn accounts_for(&self, other: &Incident) -> bool {
         // An outage keeps its own times, whatever has caused it.
-        if other.finding.kind == Kind::NoLeader {
+        if other.finding.kind == Kind::NoLeader || other.is_downtime {
             return false;
         }
         let is_leaderless = matches!(self.finding.kind, Kind::NoLeader | Kind::NoQuorum);
@@ -196,7 +199,7 @@ impl History {
                     since_ms: downtime.since_ms,
                     ..Kind::Cause(ProblemCause::ClosedPort).problem(*node, detail)
                 };
-                all.push(own_incident(&problem, downtime.until_ms, present));
+                all.push(Incident { is_downtime: true, ..own_incident(&problem, downtime.until_ms, present) });
             }
         }
         all.extend(self.leaderless(present));
@@ -286,7 +289,7 @@ impl History {
 
 fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incident {
     let node = (present.name_of)(problem.node);
-    Incident { finding: Finding::of(problem, node.clone(), &node), until_ms }
+    Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
 }
 
 /// The only group of a cluster has the number 0, as in its problems.
@@ -333,6 +336,7 @@ fn joined(all: Vec<Incident>) -> Vec<Incident> {
         if let Some(&position) = open.iter().find(|position| joined[**position].is_continued_by(&next)) {
             let first = &mut joined[position];
             first.until_ms = first.until_ms.max(next.until_ms);
+            first.is_downtime |= next.is_downtime;
             first.finding.absorb(next.finding);
         } else {
             open.push(joined.len());
@@ -370,5 +374,46 @@ fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
 fn evict_oldest<K: Ord, V>(records: &mut BTreeMap<K, V>) {
     if records.len() > KEPT_MAX {
         records.pop_first();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::ProblemChange;
+
+    use super::*;
+
+    fn add(history: &mut History, node: u64, kind: Kind) {
+        for (at_ms, ended) in [(1_000, false), (20_000, true)] {
+            let problem = Some(Problem { since_ms: 1_000, ..kind.problem(node, "seen") });
+            history.add(
+                1,
+                &JournalRecord { at_ms, problem: Some(ProblemChange { problem, ended }), ..Default::default() },
+            );
+        }
+    }
+
+    fn summaries(history: &History) -> Vec<String> {
+        let incidents = history.incidents(Present { statuses: &[], findings: &[], name_of: &|id| format!("n{id}") });
+        incidents.iter().map(|incident| incident.finding.summary()).collect()
+    }
+
+    #[test]
+    fn a_crash_is_no_effect_of_the_isolation_that_it_causes() {
+        let mut history = History::default();
+        add(&mut history, 1, Kind::CutOff);
+        add(&mut history, 3, Kind::Cause(ProblemCause::ClosedPort));
+        assert_eq!(summaries(&history), ["seen"]);
+        let downtime = Some(Downtime { since_ms: 900, until_ms: 19_000, crashed: true });
+        history.add(3, &JournalRecord { downtime, ..Default::default() });
+        assert_eq!(summaries(&history), ["seen", "was down after a crash"]);
+    }
+
+    #[test]
+    fn refused_writes_are_named_with_their_cause() {
+        let mut history = History::default();
+        add(&mut history, 1, Kind::LowDisk);
+        add(&mut history, 1, Kind::WritesRefused);
+        assert_eq!(summaries(&history), ["writes are refused; seen"]);
     }
 }
