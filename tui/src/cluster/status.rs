@@ -75,6 +75,8 @@ struct Report {
     #[serde(skip)]
     group_lines: Vec<String>,
     #[serde(skip)]
+    is_time_stopped: bool,
+    #[serde(skip)]
     node_rows: Vec<text::row::Row>,
     /// A line for each node that is draining or dead.
     #[serde(skip)]
@@ -153,6 +155,9 @@ fn report(view: &View) -> Report {
         node_rows: nodes.iter().map(|node| node.raft_row(is_learner(node), &name)).collect(),
         missing_queues: Vec::new(),
         node_lines: node_lines(view),
+        is_time_stopped: view
+            .statuses()
+            .any(|status| status.clock.is_some_and(|clock| clock.speed_at(text::now_ms()) == 0)),
         groups: all.iter().map(|group| groups::to_json(&name, group)).collect(),
         group_lines: not_ok.map(|group| format!("\ngroup {}: {}", group.id.0, groups::state(&name, group))).collect(),
         nodes: nodes.iter().map(|node| node.to_json(&name)).collect(),
@@ -206,6 +211,9 @@ impl Report {
         let mut words = format!("{nodes}\n{leader}; {quorum}");
         if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {
             words += &format!("; commit p50 {p50}ms p99 {p99}ms");
+        }
+        if self.is_time_stopped {
+            words += "\ntime stands: a console has stopped the clock, and nothing commits until it runs again";
         }
         if let all @ 1.. = self.groups.len() {
             let ok = all - self.group_lines.len();

@@ -147,6 +147,9 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
     stage.step_to("on 2 of 5, will be overwritten. Client was told: unknown");
     stage.terminal.keys(&["H"]);
     stage.step_to("overwritten, never committed. Client was told: unknown");
+    assert!(stage.cluster.call(&["status"]).out.contains("time stands"));
+    stage.terminal.keys(&["4"]);
+    stage.shows("this read waits while time stands");
 }
 
 #[test]

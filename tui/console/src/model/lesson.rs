@@ -102,6 +102,8 @@ pub(crate) struct LessonState {
     pub(crate) replays_to: Option<u64>,
     /// The reader explores freely: the console shows the present, and all its keys work.
     pub(crate) is_free: bool,
+    /// The reader has changed the cluster during this step, beyond what it asks for.
+    pub(crate) is_altered: bool,
     /// Esc was pressed once.
     pub(crate) leaves: bool,
     pub(crate) guess: Option<char>,
@@ -130,6 +132,7 @@ impl LessonState {
             turns: true,
             replays_to: None,
             is_free: false,
+ is_altered: false,
             leaves: false,
             guess: None,
             look: None,
@@ -201,6 +204,11 @@ impl LessonState {
 
     pub(crate) fn guess(&self) -> Option<char> {
         self.guess
+    }
+
+    pub(crate) fn reader_has_changed_cluster(&mut self) {
+        let is_invited = self.page().is_some_and(|page| matches!(page.text, Text::Try(_)));
+        self.is_altered |= self.is_free && !is_invited;
     }
 
     /// Whether the page points at a node.

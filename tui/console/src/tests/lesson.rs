@@ -13,7 +13,7 @@ use crate::{
     io,
     model::{
         lesson::{LessonState, News, Order, Text},
-        msg::{Body, Effect},
+        msg::{ActId, Body, Effect},
     },
 };
 
@@ -111,7 +111,10 @@ fn a_changed_cluster_is_put_right_and_a_free_reader_has_all_keys() {
     console.keys("x");
     console.keys("3");
     assert!(text(&console.model, 80, 24).contains("all keys work"));
+    console.enter("submit echo hello");
+    console.tell(Body::Done(ActId(1), Ok(String::new())));
     console.press(KeyCode::Esc);
+    assert!(text(&console.model, 80, 24).contains("You changed the cluster"));
     console.tell(Body::Lesson(News::Wrong("n3 is down".into())));
     assert!(text(&console.model, 80, 24).contains("n3 is down"));
     assert_eq!(console.press(KeyCode::Char('r')), [Effect::Lesson(Order::Restart(0))]);

@@ -197,6 +197,11 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
             form: form.cloned(),
         };
         let act = begin(model, pending, shell_line(command.words()));
+        if command.changes_cluster()
+            && let Some(lesson) = &mut model.lesson
+        {
+            lesson.reader_has_changed_cluster();
+        }
         if command.verb.name == "submit" {
             model.add_fact(Fact::Submit(act.0, Step::Began));
         }

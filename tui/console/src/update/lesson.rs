@@ -193,6 +193,7 @@ fn begin(model: &mut Model, order: Order) -> Vec<Effect> {
     (lesson.phase, lesson.turns, lesson.is_free) = (Phase::Busy, true, false);
     if let Order::Begin(step) | Order::Restart(step) = order {
         (lesson.step, lesson.has_acted) = (step, false);
+        lesson.is_altered = false;
         lesson.pages.retain(|page| page.step != step);
         lesson.at = lesson.pages.len().checked_sub(1);
     }
@@ -236,7 +237,7 @@ pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
             }
             Vec::new()
         }
-        KeyCode::Char('r') if lesson.wrong().is_some() => {
+        KeyCode::Char('r') if lesson.wrong().is_some() || lesson.is_altered => {
             let step = lesson.step;
             begin(model, Order::Restart(step))
         }

@@ -40,6 +40,16 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
 }
 
 fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
+    let mut lines = page_lines(model, lesson, room);
+    if lesson.is_altered && !lesson.is_free && lesson.wrong().is_none() {
+        lines.push(
+            model.skin.span(Tone::Warn, "You changed the cluster, so this may not match. r repeats the step.").into(),
+        );
+    }
+    lines
+}
+
+fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let text =
         |label: &str, tone, text: &str| labelled(skin.span(Tone::You, label.to_owned()), &skin.span(tone, text), room);

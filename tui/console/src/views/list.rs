@@ -135,6 +135,13 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
         return Some((Tone::Warn, why));
     }
     let feed = model.listing(list).feeds.get(&part)?;
+    if model.is_time_stopped() && (feed.error.is_some() || feed.answer.is_none()) {
+        // Before it answers, a leader has its followers confirm that it still leads.
+        return Some((
+            Tone::Warn,
+            format!("this read waits while time stands; {} lets it run", model.keys.label("pause")),
+        ));
+    }
     if list.has_query && part == Part::Rows && feed.error.is_none() && model.answer(list, part).is_none() {
         return Some((Tone::Dim, "loading".into()));
     }
