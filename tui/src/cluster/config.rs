@@ -44,6 +44,12 @@ impl Execute for Show {
             version => format!("settings from the log, version {version}"),
         }];
         lines.extend(values.iter().map(|(setting, value)| format!("{setting} = {value}")));
+        if settings.jobs.keep_finished_mb.is_none() {
+            lines.push(
+                "jobs.keep_finished_mb is not set: a quarter of the disk, or no limit in a cluster from before 0.6.0"
+                    .to_owned(),
+            );
+        }
         lines.extend(addresses.iter().map(member_line));
         let values =
             Value::from_iter(values.iter().map(|(setting, value)| json!({ "setting": setting, "value": value })));

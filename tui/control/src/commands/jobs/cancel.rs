@@ -23,7 +23,8 @@ use crate::{
     text::{job_error, job_state},
 };
 
-pub(super) const NO_WAY_BACK: &str = "A later retry runs them at once, whenever they were due.";
+pub(super) const NO_WAY_BACK: &str =
+    "A later retry runs them at once, whenever they were due, unless retention has deleted them.";
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Cancel {

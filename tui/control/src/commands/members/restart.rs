@@ -40,6 +40,8 @@ const VOTERS_WITH_SPARE: usize = 3;
 
 const WITHIN_DEFAULT: &str = "30s";
 
+const NOT_LOCAL: &str = "this is not a local cluster: restart its nodes on their hosts";
+
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Restart {
     /// Name of the node
@@ -87,7 +89,7 @@ impl Change for Restart {
 
     async fn read(&self, context: &Context) -> Result<(), Failure> {
         let target = context.target()?;
-        let directory = target.local("restart")?;
+        let directory = target.local("restart").map_err(|_| Failure::Usage(NOT_LOCAL.into()))?;
         if let Some(name) = &self.node {
             directory.node(name)?;
         }
@@ -97,7 +99,7 @@ impl Change for Restart {
 
     fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         if !cluster.is_local {
-            return Err("this is not a local cluster: restart its nodes on their hosts".into());
+            return Err(NOT_LOCAL.into());
         }
         let Some(name) = &self.node else { return Ok(plan_rolling(cluster, self.within)) };
         let id = cluster.id(name)?;
