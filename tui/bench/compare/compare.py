@@ -53,7 +53,8 @@ def parse(words: list[str] | None = None) -> argparse.Namespace:
     add = parser.add_argument
     add("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: those on the page)")
     add("--rounds", type=int, default=ROUNDS, help=f"report the medians of so many rounds (default: {ROUNDS})")
-    add("--seconds", type=float, help=f"set the length of a window (default: {WINDOW_S}); less implies --print")
+    windows = f"{WINDOW_S}, for keys {PARTS['keys'].seconds}"
+    add("--seconds", type=float, help=f"set the length of a window (default: {windows}); less implies --print")
     add("--payload", metavar="BYTES", help="set the size of a payload (default: 200); implies --print")
     add("--content", metavar="|".join(CONTENTS), help="set its content (default: random); implies --print")
     add("--profile", metavar="NAME", help="name the build in RAFTDECK_BIN for the captions (default: by its folder)")
