@@ -1,4 +1,4 @@
-//! A sharded table of students behind HTTP. Raftdeck does the replication, the elections and the repair. See `docs/guides/sharded-store.md`.
+//! A sharded table of students behind HTTP. Raftdeck does the replication, the elections and the repair. See the README beside this file.
 
 mod cluster;
 mod store;
