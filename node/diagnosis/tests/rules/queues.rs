@@ -474,9 +474,9 @@ fn a_slow_outage_ends_with_five_completions() {
     let mut group = Group::with_jobs(1);
     for minute in 0..11 {
         if minute < 6 {
-            group.fail(1)
+            group.fail(1);
         } else {
-            group.complete(1)
+            group.complete(1);
         }
         assert_eq!(group.after(60).is_empty(), !(4..10).contains(&minute), "minute {minute}");
         group.submit(vec![job()]);
