@@ -56,7 +56,7 @@ impl Bench {
         let node = self.any_node();
         let Client { call, op, before } = &self.clients[client];
         let (call, op) = match (op, before) {
-            (_, Some((call, op))) if self.rng.random_bool(0.1) => (Some(*call), op.clone()),
+            (_, Some((call, op))) if self.rng.random_bool(0.2) => (Some(*call), op.clone()),
             (Some(op), _) => (*call, op.clone()),
             (None, _) => (None, Op::OPEN_SESSION),
         };
@@ -154,7 +154,7 @@ fn repeat_calls(seeds: u64) {
     let (mut calls, mut again, mut overtaken) = (0, 0, 0);
     for seed in 1..=seeds {
         let mut bench = Bench::new(seed);
-        bench.run(600, true);
+        bench.run(800, true);
         for id in bench.cluster.ids() {
             bench.cluster.start(id).unwrap();
         }
