@@ -183,3 +183,40 @@ fn a_salvage_returns_every_job_with_a_good_copy() {
 fn a_salvage_returns_every_job_with_a_good_copy_with_many_seeds() {
     assert_eq!(Vec::from_iter((2..=21).flat_map(damage_each_page)).join("\n"), "");
 }
+
+#[test]
+fn a_bad_byte_in_the_write_ahead_log_costs_no_later_job() {
+    let intact = Home::in_memory();
+    let mut node = intact.open();
+    node.state.execute_batch("pragma wal_checkpoint(truncate); pragma wal_autocheckpoint = 0").unwrap();
+    for job in 1..=JOBS {
+        let new = NewJob { payload: format!("payload {job:>200}").into(), ..NewJob::default() };
+        apply(&mut node, Op::Submit(Submit::of(vec![new])));
+    }
+    let original = readable(&node.state);
+    let with_bad_job = |job: u64| {
+        let copy = intact.copy_to(Home::in_memory());
+        let path = copy.data().join("state.db-wal");
+        let mut wal = fs::read(&path).unwrap();
+        let payload = format!("payload {job:>200}");
+        // Each version of the job's page has it.
+        for at in 0..wal.len() {
+            if wal[at..].starts_with(payload.as_bytes()) {
+                wal[at] ^= 1;
+            }
+        }
+        fs::write(path, wal).unwrap();
+        copy
+    };
+    for is_started_first in [false, true] {
+        let [one, other] = [20, 40].map(with_bad_job);
+        if is_started_first {
+            assert_eq!([&one, &other].map(|home| home.open().machine.applied()), [0, 0], "the states are set aside");
+        }
+        let (jobs, losses) = salvage(&[&one]).unwrap();
+        assert_eq!((jobs.len() as u64, losses.job_count()), (JOBS - 1, 1), "{losses:?}");
+        assert!(!jobs.contains_key(&JobId(20)));
+        let (jobs, losses) = salvage(&[&one, &other]).unwrap();
+        assert!(jobs == original && losses.is_empty(), "{losses:?}");
+    }
+}

@@ -301,6 +301,11 @@ fn carry_out_state(
     let (state, machine) = match state {
         Some(State::Healthy(conn, read)) if plan.keeps_state => (conn, read.machine),
         state => {
+            if let Some(State::Healthy(conn, _)) = &state {
+                // A checkpoint would delete all that follows a corrupt frame of the write-ahead log.
+                conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+                    .map_err(StorageError::sqlite(STATE))?;
+            }
             if state.map(drop).is_some() {
                 put_state_aside(files)?;
             }

@@ -25,6 +25,7 @@ use raftdeck_types::ordered::Order as _;
 pub use self::losses::Losses;
 use self::{
     donors::{Donor, Donors},
+    pages::Pages,
     rebuild::{Rebuild, give_up_payloads},
     transcript::{Transcript, connect_scratch},
 };
@@ -127,11 +128,15 @@ impl Salvage {
     /// Adds a state database to which nobody writes meanwhile. Calls `between` every few milliseconds.
     pub(super) fn add_state(
         &mut self,
-        from: (&dyn Files, &str),
+        (from, name): (&dyn Files, &str),
         scratch: &dyn Files,
         between: &dyn Fn(),
     ) -> Result<(), StorageError> {
-        let made = Transcript::make(from, (scratch, &transcript_of(self.output, self.states.len())), between);
+        self.add_pages(&Pages::open(from, name)?, scratch, between)
+    }
+
+    fn add_pages(&mut self, pages: &Pages<'_>, scratch: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
+        let made = Transcript::make(pages, (scratch, &transcript_of(self.output, self.states.len())), between);
         // If the disk is full, the log needs the space.
         self.states.extend(made.inspect_err(|_| drop(sweep(scratch, self.output)))?);
         Ok(())
@@ -145,13 +150,29 @@ impl Salvage {
         scratch: &dyn Files,
     ) -> Result<(), StorageError> {
         let current = (scope == Scope::All).then(|| [STATE, LOG].map(str::to_owned));
-        for [state, log] in current.into_iter().chain([[STATE, LOG].map(damaged)]) {
+        let names = Vec::from_iter(current.into_iter().chain([[STATE, LOG].map(damaged)]));
+        for [state, log] in &names {
             for files in directories {
-                self.add_state((files, &state), scratch, &|| ())?;
-                self.add_log(files, &log, scratch).inspect_err(|_| drop(sweep(scratch, self.output)))?;
+                self.add_state((files, state), scratch, &|| ())?;
+                self.add_log(files, log, scratch).inspect_err(|_| drop(sweep(scratch, self.output)))?;
+            }
+        }
+        if self.lacks_flushed_state() {
+            for [state, _] in &names {
+                for files in directories {
+                    if let Some(pages) = Pages::past_bad_frame(files, state)? {
+                        self.add_pages(&pages, scratch, &|| ())?;
+                    }
+                }
             }
         }
         Ok(())
+    }
+
+    /// A log is compacted only as far as its state was flushed. So no torn write explains a state that is behind the log's start.
+    fn lacks_flushed_state(&self) -> bool {
+        let newest = self.states.iter().filter_map(|state| state.applied).max().unwrap_or_default();
+        self.logs.iter().any(|log| log.start.index > newest)
     }
 
     fn add_log(

@@ -43,6 +43,14 @@ pub(super) enum Found {
     Disorder,
 }
 
+/// How to treat a frame of the write-ahead log whose checksum is wrong.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BadFrame {
+    /// Like SQLite, which takes it for a write that a crash has torn.
+    EndsLog,
+    IsRead,
+}
+
 type Visit<'a> = &'a mut dyn FnMut(Found) -> Result<(), StorageError>;
 
 pub(super) struct Pages<'a> {
@@ -51,6 +59,7 @@ pub(super) struct Pages<'a> {
     wal: String,
     /// Where the write-ahead log has the newest committed version of a page.
     frames: BTreeMap<u32, u64>,
+    has_bad_frame: bool,
     count: u32,
     /// The children of each page by the pointer maps. They lead past a bad page to those below it.
     children: BTreeMap<u32, Vec<u32>>,
@@ -58,6 +67,16 @@ pub(super) struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub(super) fn open(files: &'a dyn Files, name: &'a str) -> Result<Pages<'a>, StorageError> {
+        Pages::read(files, name, BadFrame::EndsLog)
+    }
+
+    /// Also takes the transactions from a corrupt frame of the write-ahead log on. `None` if there is no such frame.
+    pub(super) fn past_bad_frame(files: &'a dyn Files, name: &'a str) -> Result<Option<Pages<'a>>, StorageError> {
+        let pages = Pages::read(files, name, BadFrame::IsRead)?;
+        Ok(pages.has_bad_frame.then_some(pages))
+    }
+
+    fn read(files: &'a dyn Files, name: &'a str, bad_frame: BadFrame) -> Result<Pages<'a>, StorageError> {
         let bytes = files.size(name).map_err(StorageError::io(STATE))?.unwrap_or(0);
         let count = u32::try_from(bytes / PAGE_BYTES as u64).unwrap_or(u32::MAX);
         let mut pages = Pages {
@@ -65,11 +84,12 @@ impl<'a> Pages<'a> {
             name,
             wal: format!("{name}-wal"),
             frames: BTreeMap::new(),
+            has_bad_frame: false,
             count,
             children: BTreeMap::new(),
         };
         if bytes > 0 {
-            pages.read_wal().map_err(StorageError::io(STATE))?;
+            pages.read_wal(bad_frame).map_err(StorageError::io(STATE))?;
             pages.read_pointer_maps()?;
         }
         Ok(pages)
@@ -79,8 +99,7 @@ impl<'a> Pages<'a> {
         self.count == 0
     }
 
-    /// Like SQLite, this takes the transactions before the first frame whose checksum is wrong.
-    fn read_wal(&mut self) -> std::io::Result<()> {
+    fn read_wal(&mut self, bad_frame: BadFrame) -> std::io::Result<()> {
         if self.files.size(&self.wal)?.unwrap_or(0) < WAL_HEADER_BYTES as u64 {
             return Ok(());
         }
@@ -96,7 +115,8 @@ impl<'a> Pages<'a> {
                 break;
             }
             sums = checksum(checksum(sums, &frame[..8], is_big_endian), &frame[FRAME_HEADER_BYTES..], is_big_endian);
-            if sums.map(Some) != [u32_at(&frame, 16), u32_at(&frame, 20)] {
+            self.has_bad_frame |= sums.map(Some) != [u32_at(&frame, 16), u32_at(&frame, 20)];
+            if self.has_bad_frame && bad_frame == BadFrame::EndsLog {
                 break;
             }
             uncommitted.insert(u32_at(&frame, 0).unwrap_or(0), at + FRAME_HEADER_BYTES as u64);

@@ -59,12 +59,11 @@ pub(super) fn connect_scratch(files: &dyn Files, name: &str) -> Result<Connectio
 impl Transcript {
     /// Transcribes a file that nobody writes to meanwhile. Calls `between` every few milliseconds. `None` if it holds no state.
     pub(super) fn make(
-        (from, original): (&dyn Files, &str),
+        pages: &Pages<'_>,
         (to, name): (&dyn Files, &str),
         between: &dyn Fn(),
     ) -> Result<Option<Transcript>, StorageError> {
         let error = StorageError::sqlite(STATE);
-        let pages = Pages::open(from, original)?;
         if pages.is_empty() {
             return Ok(None);
         }
@@ -72,7 +71,7 @@ impl Transcript {
         let conn = connect_scratch(to, name)?;
         let tx = Transaction::begin(&conn).map_err(&error)?;
         let mut transcript = Transcript { name: name.to_owned(), ..Transcript::default() };
-        for (table, root) in Schema::read(&pages)?.make_tables(&tx).map_err(&error)? {
+        for (table, root) in Schema::read(pages)?.make_tables(&tx).map_err(&error)? {
             let mut copy = TableCopy::new(&tx, &table).map_err(&error)?;
             match root {
                 Some(root) => pages.walk(root, &mut |found| copy.add(found, between).map_err(&error))?,
