@@ -189,6 +189,7 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
         node: node.id,
         groups: handles.len() as u32,
         storage_id: storage_id.clone(),
+        restored_from: storage::RestoredFrom::read(&directory),
         address: book.find(node.id).expect("it is in the cluster file"),
         credentials: credentials.clone(),
         answer_timeout: cluster.timing.stretch(transport::ANSWER_TIMEOUT),

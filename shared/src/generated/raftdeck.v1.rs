@@ -4217,8 +4217,8 @@ pub mod peer_frame {
         Batch(super::MessageBatch),
     }
 }
-/// Refused if the cluster differs or `to` is not the node that answers (an address may have been reused). Any node of the
-/// cluster may dial, also one that the other does not know yet.
+/// Refused if the cluster or the backup differs, or `to` is not the node that answers (an address may have been reused). Any node
+/// of the cluster may dial, also one that the other does not know yet.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     #[prost(string, tag = "1")]
@@ -4248,6 +4248,9 @@ pub struct Hello {
     /// a node that starts while time stands learns of that from its peers
     #[prost(message, optional, tag = "13")]
     pub clock: ::core::option::Option<ClusterClock>,
+    /// identifies the backup that the sender was restored from; 0 if none or unknown
+    #[prost(fixed64, tag = "14")]
+    pub restored_from: u64,
     /// when it changes, a further hello with only this field follows
     #[prost(message, optional, tag = "100")]
     pub config: ::core::option::Option<NodeConfig>,

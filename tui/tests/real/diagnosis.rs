@@ -8,7 +8,9 @@ use raftdeck_shared::{
     wire::PauseQueueRequest,
 };
 use raftdeck_test_support::{
-    cluster::Cluster,
+    cluster::{CallOutput, Cluster},
+    ports::Ports,
+    process,
     wait::{wait_for, wanted},
 };
 use serde_json::Value;
@@ -17,13 +19,15 @@ use super::TIMEOUT;
 
 const TLS: &str = "[tls]\ncertificates = 'certs'\n";
 
+fn two_nodes(ports: &Ports) -> String {
+    [1, 2].map(|id| format!("[[nodes]]\nid = {id}\napi = '{}'\npeer = '{}'\n", ports.api(id), ports.peer(id))).concat()
+}
+
 /// Starts n1 of two nodes. n2 gets a file of its own, with `head` instead of the first lines, or does not start.
 fn with_other(own_head: &str, head: Option<&str>) -> Cluster {
     let mut nodes = String::new();
     let mut cluster = Cluster::of_file(|ports| {
-        nodes.extend(
-            [1, 2].map(|id| format!("[[nodes]]\nid = {id}\napi = '{}'\npeer = '{}'\n", ports.api(id), ports.peer(id))),
-        );
+        nodes = two_nodes(ports);
         format!("cluster_id = 'test'\n{own_head}{nodes}")
     });
     cluster.run("cert all");
@@ -282,4 +286,34 @@ async fn a_queue_counts_as_paused_only_if_all_its_partitions_are() {
     assert!(queues.contains("partly"), "{queues}");
     cluster.run("pause mail@2");
     assert!(cluster.run("queues").contains("yes"));
+}
+
+#[tokio::test]
+async fn a_node_that_was_restored_from_another_backup_is_refused_until_it_has_the_same() {
+    let old = Cluster::start(1, "");
+    for backup in ["earlier", "later"] {
+        old.run("submit echo kept --delay 1h");
+        old.run(&format!("backup {}", old.path(backup).display()));
+    }
+    let mut cluster = Cluster::of_file(|ports| format!("cluster_id = 'restored'\n{}", two_nodes(ports)));
+    let restore_and_start = |cluster: &mut Cluster, place: usize, backup: &str| {
+        let mut command = process::command(env!("CARGO_BIN_EXE_raftdeck"));
+        command.arg("restore").arg(old.path(backup)).args(["--json", "--node", &cluster.file.nodes[place].name]);
+        command.arg("--cluster").arg(cluster.path("cluster.toml")).arg("--data").arg(cluster.data(place));
+        CallOutput::of(&command.output().unwrap()).json();
+        cluster.spawn(place);
+    };
+    restore_and_start(&mut cluster, 0, "earlier");
+    restore_and_start(&mut cluster, 1, "later");
+    seen_by_n1(&cluster, "other_cluster").await;
+    let status = cluster.call(&["status"]).out;
+    assert!(status.contains("restored from different backups"), "{status}");
+
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    for beside in ["n2.id", "n2.generation"] {
+        fs::remove_file(cluster.path(beside)).unwrap();
+    }
+    restore_and_start(&mut cluster, 1, "earlier");
+    assert_eq!(cluster.wait_for_leader().await.live_jobs, 1);
 }

@@ -53,6 +53,7 @@ mod record;
 pub mod recovery;
 pub mod repair;
 pub mod restore;
+mod restored_from;
 mod retention;
 pub mod salvage;
 pub mod scrub;
@@ -81,6 +82,7 @@ pub use self::{
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups, open_with_budget},
     outlook::Outlook,
     record::{Record, RowKey},
+    restored_from::RestoredFrom,
     retention::general_queues,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     state_store::StateStore,
@@ -115,3 +117,5 @@ impl fmt::Display for Identity {
 
 /// While this file exists, the directory belongs to a restore, and no node starts on it.
 const RESTORING: &str = "restoring";
+/// See [`RestoredFrom`].
+const RESTORED_FROM: &str = "restored-from";

@@ -20,7 +20,7 @@ use raftdeck_shared::{
 };
 
 use super::{
-    GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, STATE, Tail,
+    GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, RestoredFrom, STATE, Tail,
     backup::{self, BackupError},
     damaged_files::remove,
     directory::{Directory, Files},
@@ -119,6 +119,7 @@ fn restore_groups(
         Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
         None => Ok(()),
     })?;
+    RestoredFrom::new(&headers, start.is_held).write(files)?;
     if headers[0].source() == BackupSource::Etcd {
         // No client knows an id of this cluster, and all know its revisions. Other groups are founded as in a new cluster.
         let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;

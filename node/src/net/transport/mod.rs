@@ -19,6 +19,7 @@ mod tap;
 use std::time::Duration;
 
 use raftdeck_raft::NodeId;
+use raftdeck_replica::storage::RestoredFrom;
 use raftdeck_shared::{client::Credentials, wire};
 
 use crate::runtime::config::SharedConfig;
@@ -49,6 +50,7 @@ pub struct Me {
     pub state_bytes_max: u64,
     /// Of the data directory.
     pub storage_id: String,
+    pub restored_from: RestoredFrom,
     pub address: wire::MemberAddress,
     pub config: SharedConfig,
     pub credentials: Credentials,

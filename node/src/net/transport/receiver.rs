@@ -10,7 +10,10 @@ use std::{
 use futures_util::{Stream, StreamExt as _, stream};
 use raftdeck_host::{address_book::AddressBook, cluster_time, faults::Way, telemetry::observer::Moment};
 use raftdeck_raft::{NodeId, StorageId};
-use raftdeck_replica::codec::{membership, message::decode};
+use raftdeck_replica::{
+    codec::{membership, message::decode},
+    storage::RestoredFrom,
+};
 use raftdeck_shared::{
     cluster::{check_address, check_name},
     task,
@@ -159,6 +162,9 @@ impl Receiver {
             && node != from
         {
             format!("{node} says that it is {from}")
+        } else if self.me.restored_from.conflicts_with(RestoredFrom(hello.restored_from)) {
+            "the nodes were restored from different backups, or only one with --hold; restore the wrong one again"
+                .to_owned()
         } else {
             match self.book.heard(from, hello.sender.as_ref().filter(|says| is_address(says))) {
                 Ok(()) => return Ok(from),

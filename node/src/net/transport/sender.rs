@@ -167,6 +167,7 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
         from: me.node.0,
         to: peer.0,
         storage_id: me.storage_id.clone(),
+        restored_from: me.restored_from.0,
         protocol: PROTOCOL,
         clock: cluster_time::setting(),
         sender: Some(me.address.clone()),
