@@ -43,5 +43,9 @@ def test_no_false_alarm(stage):
                 assert re.match(r"n\d .*(unreachable|down):", line), line
             time.sleep(PAUSE / 5)
     assert restart.returncode == 0
+    # The screen lags, so a calm one may still be from before the last node stopped. The pause marks a later one.
+    stage.run("pause", "limited")
+    stage.shows("limited .*paused")
+    stage.run("resume", "limited")
     stage.recovers()
     stay_calm(stage, SECONDS // 2)
