@@ -235,7 +235,9 @@ impl Node<'_> {
         };
         let number_at = |at: usize| Some(usize::from(u16::from_be_bytes(*header.get(at..)?.first_chunk()?)));
         let offsets = (0..number_at(3)?).map_while(|cell| number_at(header_bytes + 2 * cell));
-        Some(Node { kind, cells: offsets.map(|offset| page.get(offset..).unwrap_or_default()).collect(), last_child })
+        // Like SQLite, this ignores the bits of an offset that point beyond the page.
+        let cells = offsets.map(|offset| page.get(offset % PAGE_BYTES..).unwrap_or_default());
+        Some(Node { kind, cells: cells.collect(), last_child })
     }
 }
 
@@ -332,6 +334,32 @@ mod tests {
         });
         walked.unwrap();
         rows
+    }
+
+    #[test]
+    fn no_flipped_bit_of_a_page_header_hides_a_row_that_sqlite_reads() {
+        const ROOT: u32 = 3;
+        const HEADER_AND_OFFSETS_BYTES: u64 = 12;
+        let directory = tempfile::tempdir().unwrap();
+        let files = Directory::open(&directory.path().join("data")).unwrap();
+        let conn = files.connect(STATE).unwrap();
+        prepare(&conn, STATE, "OFF").unwrap();
+        conn.execute_batch("create table t (name); insert into t values ('one'), ('two')").unwrap();
+        drop(conn);
+        let mut readable = 0;
+        for bit in 0..8 * HEADER_AND_OFFSETS_BYTES {
+            let at = u64::from(ROOT - 1) * PAGE_BYTES as u64 + bit / 8;
+            let good = files.read_at(STATE, at, 1).unwrap();
+            files.write_at(STATE, at, &[good[0] ^ 1 << (bit % 8)]).unwrap();
+            let sql = "select name from t where rowid = 1";
+            let first = files.connect(STATE).unwrap().query_row(sql, [], |row| row.get::<_, String>(0));
+            if first.is_ok_and(|name| name == "one") {
+                readable += 1;
+                assert!(rows(&files, STATE, ROOT).contains(&Some(vec![Value::Text("one".into())])), "bit {bit}");
+            }
+            files.write_at(STATE, at, &good).unwrap();
+        }
+        assert!(readable > 0);
     }
 
     #[test]
