@@ -23,6 +23,10 @@ use super::{
     users::add_user,
 };
 
+/// How long a call may stay unanswered before it counts as not served. With the timing of the tests, a node that is cut
+/// off waits 3 s for a leader before it answers some calls itself, so a shorter time would hide those.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// What a node answers from its own state, so that it can be seen and repaired while it is cut off. `docs/operations/security.md` lists them.
 const OF_ONE_NODE: &[&str] = &[
     "Admin.Status",
@@ -46,6 +50,10 @@ const OF_ONE_NODE: &[&str] = &[
     "Watch.Watch",
     "Cluster.MemberList",
     "Maintenance.Status",
+    "Maintenance.Defragment",
+    "Maintenance.Hash",
+    "Maintenance.HashKV",
+    "Maintenance.Snapshot",
 ];
 
 /// What is still open to the narrowed user: it concerns no queue or only its own leases, or the reply leaves out the rest.
@@ -125,7 +133,7 @@ async fn reply<R: prost::Message + Default + 'static>(
         while method.parent_service().name() == "BulkActions" && replies.message().await?.is_some() {}
         Ok::<_, Status>(first)
     };
-    tokio::time::timeout(Duration::from_secs(3), call).await.ok()?.ok()?
+    tokio::time::timeout(SILENCE_MAX, call).await.ok()?.ok()?
 }
 
 /// The RPCs that a node serves to a token. It tries all but those in `allowed`.
@@ -176,7 +184,7 @@ fn served_routes(cluster: &Cluster, place: usize, token: &str, job: u64) -> Vec<
             "--noproxy",
             "*",
             "--max-time",
-            "3",
+            &SILENCE_MAX.as_secs().to_string(),
             "-X",
             method,
             "-H",
