@@ -12,4 +12,5 @@ mod library {
     include!("0.3.0/library.rs");
     include!("0.4.0/library.rs");
     include!("0.5.0/library.rs");
+    include!("0.6.0/library.rs");
 }

@@ -31,7 +31,7 @@ Json = Any
 HANDLERS = "[handlers.later]\nexternal = true\n"
 
 # Fields that describe the moment of the question, and not what is stored.
-VOLATILE = {"applied", "handlers", "holdings", "memory_bytes", "oldest_waiting_ms"}
+VOLATILE = {"applied", "certificates", "handlers", "holdings", "memory_bytes", "oldest_waiting_ms"}
 
 # With the smallest memory budget, so many jobs and keys stay on disk. `real/released_data.rs` reads each of them back.
 BACKLOG_JOBS = 400
@@ -58,6 +58,8 @@ def start(cluster: Cluster, options: str) -> None:
     cluster.run("down")
     file = cluster.folder / "cluster.toml"
     text = re.sub(r"keep_finished_days = \d+", "keep_finished_days = 36500", file.read_text())
+    # Waiting jobs leave memory when they take more than a quarter of `keep_bytes`.
+    text = re.sub(r"(?m)^(# )?keep_bytes = \S+", "keep_bytes = 400000", text)
     file.write_text(text + "\n[memory]\nbudget_mb = 64\n")
     cluster.up()
 
