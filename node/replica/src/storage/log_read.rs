@@ -28,7 +28,7 @@ use super::{
 /// refuses a higher number before it changes a file. Without that guard, it would take newer records for corrupt ones.
 ///
 /// Each release has its own number. Formats 2 and 3 only said whether the entries have the column `place`.
-pub(super) const FORMAT: i64 = 5;
+pub(super) const FORMAT: i64 = 6;
 
 /// How often a scan of a damaged file begins again.
 const SCANS_MAX: usize = 150;
@@ -568,6 +568,6 @@ mod tests {
     #[test]
     fn each_release_has_its_own_format() {
         let release = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
-        assert_eq!((release, super::FORMAT), ("0.6", 5), "raise FORMAT, so that the last release refuses the new data");
+        assert_eq!((release, super::FORMAT), ("0.7", 6), "raise FORMAT, so that the last release refuses the new data");
     }
 }
