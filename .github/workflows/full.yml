@@ -1,8 +1,6 @@
 name: Slow checks
 
 on:
-  push:
-    branches: [main]
   schedule:
     - cron: "17 2 * * 0"
   workflow_dispatch:
@@ -20,17 +18,13 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
-      # A push runs the parts whose inputs have changed. `run` has its own workflow, and the next job is `install`.
+      # `run` has its own workflow, and the next job is `install`.
       - id: list
         run: |
-          parts=$(.ci/full --list "$SELECTION" | jq --raw-input --null-input --compact-output '[inputs] - ["tools", "cache", "run", "install"]')
+          parts=$(.ci/full --list --all | jq --raw-input --null-input --compact-output '[inputs] - ["tools", "cache", "run", "install"]')
           echo "parts=$parts" >>"$GITHUB_OUTPUT"
-        env:
-          SELECTION: ${{ github.event_name == 'push' && '--changed' || '--all' }}
 
   build:
-    needs: list
-    if: needs.list.outputs.parts != '[]'
     runs-on: ubuntu-24.04
     container:
       image: rust:bookworm
@@ -78,11 +72,6 @@ jobs:
         with:
           name: binaries
           path: target
-      # The budgets of these parts do not include what `cache` and `run` would have built before them.
-      - if: matrix.part == 'semver'
-        run: .ci/full cache
-      - if: contains(fromJSON('["clients", "store", "ignored", "large-clusters"]'), matrix.part)
-        run: cargo test --workspace --locked --no-run
       - run: tar -xf target/binaries.tar -C target && RAFTDECK_BIN=target/bin .ci/full "$PART"
         env:
           PART: ${{ matrix.part }}

@@ -22,7 +22,8 @@ import repository
 from blocks import Block, Step
 from programs import Failure, Programs, free_etcd_ports
 
-PAGES_AT_A_TIME = 3
+# Each page runs a cluster, and spends some of its time waiting.
+PAGES_AT_A_TIME = min(os.cpu_count() or 1, 7) + 1
 PAGE_WITHIN_S = 600
 
 # The pages have the usual ports of etcd, which may be in use.

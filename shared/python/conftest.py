@@ -4,7 +4,15 @@ import pytest
 from raftdeck import Client
 
 # These run only if they are named, as in .ci/full.
-collect_ignore = ["test_celery_extensions.py", "test_celery_kills.py", "test_uwsgi.py"]
+collect_ignore = [
+    "test_celery_extensions.py",
+    "test_celery_faults.py",
+    "test_celery_full_store.py",
+    "test_celery_kills.py",
+    "test_celery_silence.py",
+    "test_celery_situations.py",
+    "test_uwsgi.py",
+]
 
 
 @pytest.fixture(scope="module")
