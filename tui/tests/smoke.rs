@@ -18,7 +18,8 @@ use raftdeck_test_support::{
 
 fn start(nodes: u16) -> Cluster {
     admission::alone();
-    Cluster::start(nodes, "[handlers.count]\ncommand = ['wc', '-w']\n")
+    // By default, a node refuses jobs on a nearly full disk, and this machine may have one.
+    Cluster::start(nodes, "[disk]\nfree_min_mb = 1\n[handlers.count]\ncommand = ['wc', '-w']\n")
 }
 
 #[test]

@@ -40,7 +40,8 @@ pub(crate) fn beside_others() {
     admit(1);
 }
 
-fn all_slots() -> usize {
+/// How many clusters may run at the same time.
+pub(crate) fn all_slots() -> usize {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     SLOTS_MAX.min(cores + 1)
 }

@@ -9,10 +9,12 @@ use std::{
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use tempfile::TempDir;
 
+use crate::admission;
+
 const MEMORY: &str = "/dev/shm";
 
-/// With less room than this, the nodes of several tests could run low on space.
-const FREE_BYTES_MIN: u64 = 6 << 30;
+/// The free space that each cluster needs, so that none of its nodes runs low.
+const BYTES_PER_CLUSTER: u64 = 1 << 30;
 
 /// So many lines are printed of each log.
 const TAIL_LINES: usize = 30;
@@ -27,7 +29,8 @@ impl TestDirectory {
     pub fn in_memory() -> TestDirectory {
         let is_usable = statvfs(MEMORY).is_ok_and(|memory| {
             let is_restricted = memory.f_flag.intersects(NO_PROGRAMS | StatVfsMountFlags::RDONLY);
-            !is_restricted && memory.f_bavail * memory.f_frsize >= FREE_BYTES_MIN
+            let needed_bytes = BYTES_PER_CLUSTER * admission::all_slots() as u64;
+            !is_restricted && memory.f_bavail * memory.f_frsize >= needed_bytes
         });
         if is_usable { TestDirectory::below(Path::new(MEMORY)) } else { TestDirectory::on_disk() }
     }
@@ -35,6 +38,13 @@ impl TestDirectory {
     #[must_use]
     pub fn on_disk() -> TestDirectory {
         TestDirectory::below(&env::temp_dir())
+    }
+
+    /// A directory beside the test's executable. Programs can run there, even if `/tmp` is mounted `noexec`.
+    #[must_use]
+    pub fn for_programs() -> TestDirectory {
+        let executable = env::current_exe().expect("the path of the test's executable");
+        TestDirectory::below(executable.parent().expect("it is in a directory"))
     }
 
     fn below(parent: &Path) -> TestDirectory {

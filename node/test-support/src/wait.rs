@@ -9,6 +9,7 @@
 use std::{
     fmt::Debug,
     panic::Location,
+    sync::mpsc,
     thread,
     time::{Duration, Instant},
 };
@@ -72,6 +73,24 @@ pub fn block_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Re
             Err(seen) => thread::sleep(wait.pause_after(seen)),
         }
     }
+}
+
+/// Runs a future while tokio's clock stands still, so that no timeout can expire, however slow the machine is. Only
+/// `tokio::time::advance` moves the clock. The test needs a runtime with one thread.
+///
+/// # Panics
+/// The future has not ended after [`TIMEOUT`] of real time.
+pub async fn with_stopped_clock<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::pause();
+    // A paused clock jumps to the next timer when the runtime is idle, unless a blocking task is running.
+    let (_alive, dropped) = mpsc::channel::<()>();
+    let deadline = tokio::task::spawn_blocking(move || dropped.recv_timeout(TIMEOUT));
+    let value = tokio::select! {
+        value = future => value,
+        _ = deadline => panic!("waited {TIMEOUT:?} with a stopped clock"),
+    };
+    tokio::time::resume();
+    value
 }
 
 struct Wait<'a> {

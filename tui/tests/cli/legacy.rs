@@ -15,14 +15,17 @@ fn keys_alone_lists_the_bindings() {
 
 /// The output of `up --dry-run` in a folder with the programs `old`, `new`, `raftdeck-node` and `wezterm`, which do nothing.
 fn plan(terminal: &str, variables: &[(&str, &str)]) -> String {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = raftdeck_test_support::directory::TestDirectory::for_programs();
     for name in ["old", "new", "raftdeck-node"] {
         fs::write(dir.path().join(name), "").unwrap();
         fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
     std::os::unix::fs::symlink("/usr/bin/true", dir.path().join("wezterm")).unwrap();
     let mut up = raftdeck(&["up", "--nodes", "1", "--dry-run", "--terminal", terminal]);
-    up.current_dir(&dir).env("PATH", dir.path()).env_remove("RAFTDECK_NODE_PROGRAM").envs(variables.iter().copied());
+    up.current_dir(dir.path())
+        .env("PATH", dir.path())
+        .env_remove("RAFTDECK_NODE_PROGRAM")
+        .envs(variables.iter().copied());
     let (_, stdout, stderr) = result_of(&up.output().unwrap());
     stdout + &stderr
 }

@@ -8,7 +8,10 @@ use std::{
 };
 
 use raftdeck_control::launch::{directory::ClusterDirectory, process};
-use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
+use raftdeck_test_support::{
+    directory::TestDirectory,
+    wait::{TIMEOUT, block_for, wanted},
+};
 
 use super::{raftdeck, result_of};
 
@@ -26,7 +29,7 @@ fn call(dir: &Path, node: &str, arguments: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn up_prints_the_error_of_a_node_that_does_not_start() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let node = binary(dir.path(), "echo starting >&2; echo error: port 7101 is in use >&2; echo bye >&2; exit 1");
     let (code, stdout, stderr) = call(dir.path(), &node, &["up", "--nodes", "1", "--json"]);
     assert_eq!((code, stdout.as_str(), stderr.as_str()), (1, "", "error: n1: port 7101 is in use\n"));
@@ -41,7 +44,7 @@ fn up_prints_the_error_of_a_node_that_does_not_start() {
 
 #[test]
 fn a_second_up_that_contradicts_the_directory_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let node = binary(dir.path(), "echo error: no >&2; exit 1");
     let handlers = dir.path().join("handlers.toml");
     fs::write(&handlers, "[handlers.count]\ncommand = [\"wc\", \"-w\"]\n").unwrap();
@@ -70,7 +73,7 @@ fn a_second_up_that_contradicts_the_directory_is_refused() {
 
 #[test]
 fn a_node_that_never_answers_can_be_killed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let node = binary(dir.path(), "exec sleep 600");
     let mut up =
         raftdeck(&["up", "--nodes", "1"]).current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).spawn().unwrap();
@@ -96,7 +99,7 @@ fn a_node_that_never_answers_can_be_killed() {
 /// Outside tmux, `--tabs` starts a tmux server of its own. If tmux is not installed, only the refusal is tested.
 #[test]
 fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     // Like a node, the script writes to the tab and to the log, because tmux may lose the last output of a process.
     let node = binary(dir.path(), "for log; do :; done; echo \"error: in a tab: $*\" | tee -a \"$log\"; exit 1");
     let up = || call(dir.path(), &node, &["up", "--nodes", "1", "--tabs"]);
@@ -169,7 +172,7 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     };
     let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
     let windows = |format: &str| String::from_utf8(tmux.run(&["list-windows", "-F", format]).unwrap().stdout).unwrap();
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(arguments);
@@ -237,7 +240,7 @@ fn fake_terminals(dir: &Path) -> std::path::PathBuf {
 
 #[test]
 fn a_node_runs_in_a_tab_of_a_zellij_that_cannot_keep_the_focus() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let path = format!("{}:{}", fake_terminals(dir.path()).display(), std::env::var("PATH").unwrap());
     let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
@@ -260,7 +263,7 @@ fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
         return;
     };
     let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(&[&["--dir", "c#S;"], arguments].concat());
@@ -277,7 +280,7 @@ fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
 fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
     let variables = [("KITTY_WINDOW_ID", "1"), ("KITTY_LISTEN_ON", "unix:/tmp/k")];
     let expected_calls = ["kitty @ ls", "kitty @ launch --type=tab --cwd ", "kitty @ close-window --match id:7"];
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let bin = fake_terminals(dir.path());
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let node = binary(dir.path(), "exec sleep 600");
@@ -311,7 +314,7 @@ fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
 
 #[test]
 fn a_dry_run_prints_the_commands_without_running_them() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDirectory::for_programs();
     let bin = fake_terminals(dir.path());
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let node = binary(dir.path(), "exit 1");
@@ -357,7 +360,7 @@ fn a_new_cluster_says_when_too_few_replicas_are_fixed() {
         ("up --nodes 2 --groups 3 --dry-run", true),
         ("up --nodes 3 --groups 3 --dry-run", false),
     ] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = TestDirectory::for_programs();
         let node = binary(dir.path(), "exit 1");
         let (code, _, stderr) = call(dir.path(), &node, &Vec::from_iter(command.split(' ')));
         assert_eq!((code, stderr.contains("for good")), (0, warns), "{command}: {stderr}");

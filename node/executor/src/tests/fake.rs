@@ -21,7 +21,7 @@ use tokio::{
     net::unix::pipe,
     sync::{Notify, mpsc, watch},
     task::JoinHandle,
-    time::{Instant, timeout, timeout_at},
+    time::{self, Instant, timeout, timeout_at},
 };
 use tonic::{Code, Status};
 
@@ -298,6 +298,25 @@ impl Fixture {
                 return claim;
             }
         }
+    }
+
+    /// Waits for a claim that meets a condition.
+    pub(super) async fn claim_where(&mut self, condition: impl Fn(&wire::ClaimRequest) -> bool) {
+        loop {
+            let claim = self.claim().await;
+            if condition(&claim) {
+                return;
+            }
+            assert!(Instant::now() < self.end, "the expected claim has not arrived; the last one was {claim:?}");
+        }
+    }
+
+    /// Moves the clock forward. A test with real processes uses this to end a long timeout or lease at the moment it chooses.
+    pub(super) async fn skip(&mut self, duration: Duration) {
+        self.end += duration;
+        time::pause();
+        time::advance(duration).await;
+        time::resume();
     }
 
     /// What arrives before the next claim.

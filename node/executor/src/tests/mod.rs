@@ -10,7 +10,10 @@ use raftdeck_shared::{
     cluster::{ExecutorSettings, Handler, HandlerLimits},
     wire,
 };
-use raftdeck_test_support::wait::{TIMEOUT, wait_for, wanted};
+use raftdeck_test_support::{
+    report::lacks,
+    wait::{TIMEOUT, wait_for, wanted},
+};
 use tokio::time::{self, Instant};
 use tonic::Code;
 
@@ -20,6 +23,9 @@ use self::fake::{Fixture, Renewing, Request, Settling, Watched};
 const FAMILY: &str = r#"exec 9>"$1"; echo up >&9; sleep 60 & wait"#;
 /// The same, but ignores TERM.
 const STUBBORN_FAMILY: &str = r#"trap "" TERM; exec 9>"$1"; echo up >&9; sleep 60 & wait"#;
+
+/// Longer than any test takes, so this lease only ends when the test moves the clock.
+const LONG_LEASE: Duration = Duration::from_secs(600);
 
 fn command(argv: &[&str]) -> Handler {
     Handler { command: argv.iter().map(|&word| word.to_owned()).collect(), ..Handler::default() }
@@ -35,6 +41,10 @@ fn family(script: &str, processes: &Watched) -> Handler {
 
 fn settings(concurrency: u32, lease_ms: u64) -> ExecutorSettings {
     ExecutorSettings { concurrency, lease_ms, drain_ms: 0, ..ExecutorSettings::default() }
+}
+
+fn with_long_lease() -> ExecutorSettings {
+    settings(1, 1000 * LONG_LEASE.as_secs())
 }
 
 fn result(request: Request) -> String {
@@ -154,19 +164,20 @@ async fn a_job_whose_program_has_vanished_is_given_back_and_no_other_is_claimed(
     std::fs::remove_file(program).unwrap();
     cluster.give("it", b"", |_| {});
     assert!(matches!(cluster.settled().await, Request::Release(_)));
-    while cluster.claim().await.handlers != ["echo", "fail", "sleep"] {}
+    cluster.claim_where(|claim| claim.handlers == ["echo", "fail", "sleep"]).await;
 }
 
 #[tokio::test]
 async fn a_timeout_ends_the_program_and_its_children() {
     for script in [FAMILY, STUBBORN_FAMILY] {
         let mut processes = Watched::new();
-        let handler = Handler { timeout_ms: Some(400), ..family(script, &processes) };
-        let mut cluster = Fixture::start([("it", handler)], settings(1, 10_000)).await;
-        cluster.give("it", b"", |job| job.timeout_ms = 60_000);
+        let handler = Handler { timeout_ms: Some(60_000), ..family(script, &processes) };
+        let mut cluster = Fixture::start([("it", handler)], with_long_lease()).await;
+        cluster.give("it", b"", |job| job.timeout_ms = 120_000);
         processes.started().await;
+        cluster.skip(Duration::from_secs(60)).await;
         let failed = failure(cluster.settled().await);
-        assert_eq!((failed.error.as_str(), failed.non_retryable), ("timed out after 400 ms", false));
+        assert_eq!((failed.error.as_str(), failed.non_retryable), ("timed out after 60000 ms", false));
         processes.ended().await;
     }
 }
@@ -182,8 +193,10 @@ async fn background_processes_end_with_their_program() {
 }
 
 #[tokio::test]
-#[cfg_attr(target_os = "macos", ignore = "needs setsid")]
 async fn a_process_that_left_the_group_does_not_delay_the_result() {
+    if lacks(&["setsid"]) {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     // The script ends after its child has left the process group. The child holds the output open until this test has ended.
     let child = format!("echo > left; while [ -d {} ]; do sleep 0.2; done", directory.path().display());
@@ -194,10 +207,11 @@ async fn a_process_that_left_the_group_does_not_delay_the_result() {
 #[tokio::test]
 async fn a_cancelled_job_is_stopped_and_reported_as_cancelled() {
     let mut processes = Watched::new();
-    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], settings(1, 2_000)).await;
+    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], with_long_lease()).await;
     cluster.give("it", b"", |_| {});
     processes.started().await;
     cluster.renew_with(Renewing::Cancel);
+    cluster.skip(LONG_LEASE / 2).await;
     let failed = failure(cluster.settled().await);
     assert_eq!((failed.error.as_str(), failed.non_retryable), ("cancelled", true));
     processes.ended().await;
@@ -206,11 +220,12 @@ async fn a_cancelled_job_is_stopped_and_reported_as_cancelled() {
 #[tokio::test]
 async fn a_job_whose_lease_was_lost_is_killed_and_not_settled() {
     let mut processes = Watched::new();
-    let mut cluster = Fixture::start([("it", family(STUBBORN_FAMILY, &processes))], settings(1, 2_000)).await;
+    let mut cluster = Fixture::start([("it", family(STUBBORN_FAMILY, &processes))], with_long_lease()).await;
     cluster.give("it", b"", |_| {});
     cluster.claim().await;
     processes.started().await;
     cluster.renew_with(Renewing::Refuse);
+    cluster.skip(LONG_LEASE / 2).await;
     processes.ended().await;
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
@@ -231,11 +246,12 @@ async fn a_lease_that_cannot_be_renewed_stops_its_job_before_the_deadline() {
 #[tokio::test]
 async fn a_lease_that_cannot_be_renewed_ends_its_processes_and_is_not_settled() {
     let mut processes = Watched::new();
-    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], settings(1, 2_000)).await;
+    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], with_long_lease()).await;
     cluster.renew_with(Renewing::Silence);
     cluster.give("it", b"", |_| {});
     cluster.claim().await;
     processes.started().await;
+    cluster.skip(LONG_LEASE).await;
     processes.ended().await;
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
 }
@@ -358,7 +374,7 @@ async fn a_stopping_node_ends_its_programs_and_returns_their_jobs() {
 async fn a_stopping_node_returns_a_job_only_when_its_own_claim_cannot_get_it() {
     let mut cluster = Fixture::start([], settings(2, 10_000)).await;
     let job = cluster.give("sleep", b"60000", |_| {});
-    while cluster.claim().await.max_jobs != 1 {}
+    cluster.claim_where(|claim| claim.max_jobs == 1).await;
     cluster.answer_claims(false);
     cluster.stop();
     let early = time::timeout(Duration::from_millis(200), cluster.settled()).await;
@@ -388,7 +404,7 @@ async fn a_claim_without_an_answer_leaves_the_whole_time_for_returning_jobs() {
     let mut cluster = Fixture::start([], settings(2, 10_000)).await;
     cluster.settle_with([Settling::Silence; 10]);
     cluster.give("sleep", b"60000", |_| {});
-    while cluster.claim().await.max_jobs != 1 {}
+    cluster.claim_where(|claim| claim.max_jobs == 1).await;
     cluster.answer_claims(false);
     let start = Instant::now();
     cluster.stop();
@@ -424,8 +440,10 @@ async fn a_stop_at_any_step_of_a_job_costs_it_no_attempt() {
 }
 
 #[tokio::test]
-#[cfg_attr(target_os = "macos", ignore = "needs prlimit")]
 async fn a_program_cannot_exceed_or_raise_its_limits() {
+    if lacks(&["prlimit"]) {
+        return;
+    }
     let limits =
         HandlerLimits { file_mb: 1.try_into().ok(), open_files: 20.try_into().ok(), ..HandlerLimits::default() };
     let script = "ulimit -Hn; head -c 2000000 /dev/zero >big; wc -c <big";

@@ -2,6 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
+use raftdeck_test_support::{directory::TestDirectory, report::skip};
+
 use super::*;
 
 fn script(path: &Path, text: &str) -> Handler {
@@ -20,7 +22,7 @@ fn unstartable(directory: &Path) -> Handler {
 
 #[test]
 fn a_missing_interpreter_is_found_before_any_job() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = TestDirectory::for_programs();
     for (text, why) in [
         ("#!/no/venv/python\n", "/no/venv/python does not exist"),
         ("#!/usr/bin/env no-python\n", "\"no-python\" is not in PATH"),
@@ -34,13 +36,13 @@ fn a_missing_interpreter_is_found_before_any_job() {
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "an interpreter cannot be a script")]
 async fn a_failed_start_returns_the_job_and_suspends_the_handler_until_it_works() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = TestDirectory::for_programs();
     let mut cluster = Fixture::start([("it", unstartable(directory.path()))], settings(1, 10_000)).await;
     cluster.give("it", b"", |_| {});
     assert!(matches!(cluster.settled().await, Request::Release(_)));
-    while cluster.claim().await.handlers.contains(&"it".into()) {}
+    cluster.claim_where(|claim| !claim.handlers.contains(&"it".into())).await;
     time::pause();
-    while !cluster.claim().await.handlers.contains(&"it".into()) {}
+    cluster.claim_where(|claim| claim.handlers.contains(&"it".into())).await;
     time::resume();
     assert!(cluster.unavailable.borrow()["it"].starts_with("its last start failed"));
 
@@ -51,9 +53,11 @@ async fn a_failed_start_returns_the_job_and_suspends_the_handler_until_it_works(
 }
 
 #[tokio::test]
-#[cfg_attr(target_os = "macos", ignore = "needs prlimit")]
 async fn with_limits_a_failed_start_is_distinguished_from_a_failed_script() {
-    let directory = tempfile::tempdir().unwrap();
+    if lacks(&["prlimit"]) {
+        return;
+    }
+    let directory = TestDirectory::for_programs();
     let limits = HandlerLimits { open_files: 20.try_into().ok(), ..HandlerLimits::default() };
     assert!(matches!(run_one(Handler { limits, ..unstartable(directory.path()) }, b"").await, Request::Release(_)));
     let failed = failure(run_one(Handler { limits, ..shell("prlimit -- /no/program") }, b"").await);
@@ -70,12 +74,17 @@ async fn a_job_that_no_machine_can_start_fails() {
 }
 
 #[tokio::test]
-#[cfg_attr(target_os = "macos", ignore = "needs ldd")]
 async fn a_missing_library_costs_an_attempt_only_if_a_child_lacks_it() {
-    let directory = tempfile::tempdir().unwrap();
+    if lacks(&["/usr/bin/ldd"]) {
+        return;
+    }
+    let directory = TestDirectory::for_programs();
     let broken = directory.path().join("sh");
     let mut bytes = fs::read("/bin/sh").unwrap();
-    let name = bytes.windows(7).position(|name| name == b"libc.so").unwrap();
+    let Some(name) = bytes.windows(9).position(|name| name == b"libc.so.6") else {
+        skip("/bin/sh is not linked with glibc");
+        return;
+    };
     bytes[name + 3] = b'X';
     let program = script(&broken, "");
     fs::write(&broken, bytes).unwrap();

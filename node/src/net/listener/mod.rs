@@ -183,6 +183,7 @@ async fn serve_one(
 #[cfg(test)]
 mod tests {
     use raftdeck_shared::client::{Channel, channel};
+    use raftdeck_test_support::wait::{TIMEOUT, wait_for, with_stopped_clock};
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpStream,
@@ -195,12 +196,7 @@ mod tests {
         server::HealthReporter,
     };
 
-    use super::{
-        silent::{SILENT_CONNECTIONS_MAX, SILENT_MAX},
-        *,
-    };
-
-    const BOUND: Duration = Duration::from_secs(10);
+    use super::{silent::SILENT_CONNECTIONS_MAX, *};
 
     /// A listener with two slots, and one more for streams.
     struct Listener {
@@ -233,7 +229,7 @@ mod tests {
     }
 
     async fn check(client: &mut HealthClient<Channel>) -> Result<(), Code> {
-        let answer = timeout(BOUND, client.check(HealthCheckRequest::default())).await.expect("an answer");
+        let answer = timeout(TIMEOUT, client.check(HealthCheckRequest::default())).await.expect("an answer");
         answer.map(drop).map_err(|status| status.code())
     }
 
@@ -258,7 +254,7 @@ mod tests {
         for client in &mut others {
             check(client).await.unwrap();
         }
-        timeout(BOUND, deaf.read_to_end(&mut Vec::new())).await.expect("the end of the connection").unwrap();
+        timeout(TIMEOUT, deaf.read_to_end(&mut Vec::new())).await.expect("the end of the connection").unwrap();
     }
 
     #[tokio::test]
@@ -273,9 +269,10 @@ mod tests {
         let reserved = third.watch(HealthCheckRequest::default()).await.unwrap();
         drop(reserved);
         drop(streams.pop());
-        while let Err(code) = check(&mut third).await {
-            assert_eq!(code, Code::ResourceExhausted, "the end of a stream is noticed a moment later");
-        }
+        wait_for("the place of the stream that has ended", TIMEOUT, async || {
+            Ok(check(&mut third).await.inspect_err(|code| assert_eq!(*code, Code::ResourceExhausted))?)
+        })
+        .await;
     }
 
     /// Opens many connections at once, while each turn of the other tasks takes some time. Returns the number of turns until all
@@ -292,7 +289,9 @@ mod tests {
         };
         let connections: Vec<_> = (0..CONNECTIONS).map(connect).collect();
         let (mut alive, mut turns, mut maximum) = (tasks.num_alive_tasks(), 0, 0);
+        let began = std::time::Instant::now();
         while connections.iter().any(|stream| stream.peek(&mut [0]).is_err()) {
+            assert!(began.elapsed() < TIMEOUT, "some connections are not served after {turns} turns");
             if turn.is_zero() {
                 yield_now().await;
             } else {
@@ -319,10 +318,14 @@ mod tests {
     #[tokio::test]
     async fn silent_connections_keep_no_client_out() {
         let listener = Listener::start().await;
-        let mut silent = Vec::new();
-        for _ in 0..2 * SILENT_CONNECTIONS_MAX {
-            silent.push(TcpStream::connect(&listener.address).await.unwrap());
-        }
-        timeout(SILENT_MAX / 2, check(&mut listener.client())).await.expect("an early answer").unwrap();
+        // No silent connection can time out, so the client is served only if it takes the place of one.
+        with_stopped_clock(async {
+            let mut silent = Vec::new();
+            for _ in 0..2 * SILENT_CONNECTIONS_MAX {
+                silent.push(TcpStream::connect(&listener.address).await.unwrap());
+            }
+            check(&mut listener.client()).await.unwrap();
+        })
+        .await;
     }
 }

@@ -1,28 +1,49 @@
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    sync::{Barrier, Mutex},
+};
 
-use tokio::net::TcpListener;
+use raftdeck_test_support::wait::{TIMEOUT, with_stopped_clock};
+use tokio::{net::TcpListener, time::advance};
 
 use super::*;
 
-type Record = (Duration, Result<Vec<SocketAddr>, String>);
+#[derive(Clone)]
+struct Record {
+    addresses: Vec<SocketAddr>,
+    /// The name server answers only when the test waits at this barrier too.
+    barrier: Option<Arc<Barrier>>,
+}
 
 static RECORDS: Mutex<BTreeMap<&str, Record>> = Mutex::new(BTreeMap::new());
 
 /// The name server of these tests.
 pub(in crate::client) fn resolve(host: &str) -> Option<Result<Vec<SocketAddr>, String>> {
-    let (delay, answer) = RECORDS.lock().unwrap().get(host)?.clone();
-    std::thread::sleep(delay);
-    Some(answer)
+    let Record { addresses, barrier } = RECORDS.lock().unwrap().get(host)?.clone();
+    if let Some(barrier) = barrier {
+        barrier.wait();
+    }
+    Some(if addresses.is_empty() { Err("no such name".into()) } else { Ok(addresses) })
 }
 
-fn publish(host: &'static str, delay_ms: u64, addresses: &[SocketAddr]) {
-    let answer = if addresses.is_empty() { Err("no such name".into()) } else { Ok(addresses.to_vec()) };
-    RECORDS.lock().unwrap().insert(host, (Duration::from_millis(delay_ms), answer));
+fn publish(host: &'static str, addresses: &[SocketAddr]) {
+    RECORDS.lock().unwrap().insert(host, Record { addresses: addresses.to_vec(), barrier: None });
+}
+
+fn publish_behind_barrier(host: &'static str, addresses: &[SocketAddr]) -> Arc<Barrier> {
+    let barrier = Arc::new(Barrier::new(2));
+    RECORDS.lock().unwrap().insert(host, Record { addresses: addresses.to_vec(), barrier: Some(Arc::clone(&barrier)) });
+    barrier
+}
+
+/// For tests that are not about the time limit.
+fn patient() -> Dial {
+    Dial::within(2 * TIMEOUT)
 }
 
 async fn connect(host: &str, port: u16, dial: Dial) -> Result<(), NotConnected> {
     let dialer = Dialer { host: host.into(), port, dial, tls: None, forwarded_by: None };
-    timeout(Duration::from_secs(20), dialer.connect()).await.expect("an end").map(drop)
+    timeout(TIMEOUT, dialer.connect()).await.expect("an end").map(drop)
 }
 
 async fn listening() -> (TcpListener, SocketAddr) {
@@ -34,28 +55,37 @@ async fn listening() -> (TcpListener, SocketAddr) {
 #[tokio::test]
 async fn a_lookup_may_take_longer_than_the_time_limit() {
     let (_listener, address) = listening().await;
-    publish("slow.test", 1200, &[address]);
-    connect("slow.test", address.port(), Dial::within(Duration::from_secs(1))).await.unwrap();
+    let barrier = publish_behind_barrier("slow.test", &[address]);
+    let limit = Duration::from_secs(1);
+    with_stopped_clock(async {
+        let mut connecting = pin!(connect("slow.test", address.port(), Dial::within(limit)));
+        assert!(connecting.as_mut().now_or_never().is_none());
+        advance(2 * limit).await;
+        assert!(connecting.as_mut().now_or_never().is_none());
+        barrier.wait();
+        connecting.await.unwrap();
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn the_last_known_address_is_used_while_the_name_server_is_silent() {
     let (_listener, address) = listening().await;
-    publish("silent.test", 0, &[address]);
-    connect("silent.test", address.port(), Dial::default()).await.unwrap();
-    publish("silent.test", 60_000, &[]);
-    connect("silent.test", address.port(), Dial::default()).await.unwrap();
+    publish("silent.test", &[address]);
+    connect("silent.test", address.port(), patient()).await.unwrap();
+    publish_behind_barrier("silent.test", &[]);
+    connect("silent.test", address.port(), patient()).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_node_is_found_at_its_last_address_when_its_name_is_gone() {
     let (_listener, address) = listening().await;
-    publish("gone.test", 0, &[address]);
-    connect("gone.test", address.port(), Dial::default()).await.unwrap();
-    publish("gone.test", 0, &[]);
-    connect("gone.test", address.port(), Dial::default().to(NodeId(1), true)).await.unwrap();
-    publish("never.test", 0, &[]);
-    let failure = connect("never.test", address.port(), Dial::default()).await.unwrap_err();
+    publish("gone.test", &[address]);
+    connect("gone.test", address.port(), patient()).await.unwrap();
+    publish("gone.test", &[]);
+    connect("gone.test", address.port(), patient().to(NodeId(1), true)).await.unwrap();
+    publish("never.test", &[]);
+    let failure = connect("never.test", address.port(), patient()).await.unwrap_err();
     assert_eq!(failure.cause, ProblemCause::UnknownName, "{failure}");
 }
 
@@ -71,15 +101,15 @@ async fn a_silent_address_does_not_keep_the_next_one_waiting() {
     while let Ok(stream) = timeout(Duration::from_millis(200), TcpStream::connect(silent)).await {
         backlog.push(stream.unwrap());
     }
-    publish("two.test", 0, &[silent, address]);
-    connect("two.test", address.port(), Dial::within(Duration::from_secs(60))).await.unwrap();
+    publish("two.test", &[silent, address]);
+    connect("two.test", address.port(), patient()).await.unwrap();
     let failure = connect("127.0.0.2", address.port(), Dial::within(Duration::from_millis(50))).await.unwrap_err();
     assert_eq!((failure.cause, &*failure.detail), (ProblemCause::NoAnswer, "no answer within 50 ms"));
 }
 
 #[tokio::test]
 async fn no_packet_goes_to_an_address_that_is_not_allowed() {
-    publish("remote.test", 0, &[SocketAddr::from(([192, 0, 2, 1], 0))]);
+    publish("remote.test", &[SocketAddr::from(([192, 0, 2, 1], 0))]);
     let dialer = Dialer {
         host: "remote.test".into(),
         port: 1,
