@@ -66,6 +66,7 @@ def crash(job):
     time.sleep(0.3)
 
 def hang(job):
+    print("the handler hangs", file=sys.stderr, flush=True)
     if job.payload:
         gil(job)
     time.sleep(600)
@@ -105,7 +106,7 @@ def start(client, name, cleanup):
     """Starts a worker in this process."""
 
     def start(handler):
-        worker = Worker(client, name, lease=2)
+        worker = Worker(client, name)
         worker.handler(name)(handler)
         cleanup.callback(cleanup.enter_context(ThreadPoolExecutor()).submit(worker.run).result, TIMEOUT)
         cleanup.callback(worker.stop)
@@ -185,12 +186,18 @@ def test_a_job_that_has_killed_twice_spares_those_with_one_attempt(client, name,
     assert {client.wait(job.id, TIMEOUT).state for job in others} == {wire.JOB_STATE_COMPLETED}
 
 
-def test_a_worker_says_that_it_is_stuck(client, name, cleanup, spawn, run_job):
+def test_a_worker_says_that_it_is_stuck(client, name, cleanup, spawn):
     worker = spawn(name, "hang")
-    job = run_job(timeout=timedelta(seconds=0.5), max_attempts=1)
-    line = cleanup.enter_context(ThreadPoolExecutor()).submit(next, (text for text in worker.stderr if "slots" in text))
+    reader = cleanup.enter_context(ThreadPoolExecutor())
     cleanup.callback(worker.kill)
-    assert re.search(f"job {job.id} does not stop .* 1 of 1 slots", line.result(TIMEOUT))
+
+    def next_line_with(word):
+        return reader.submit(next, (line for line in worker.stderr if word in line)).result(TIMEOUT)
+
+    job = client.submit(name)
+    next_line_with("hangs")
+    client.cancel(job.id)
+    assert re.search(f"job {job.id} does not stop .* 1 of 1 slots", next_line_with("slots"))
     until(lambda: "stuck-1-of-1" in [label.name for each in client.workers() for label in each.labels])
 
 
@@ -206,13 +213,14 @@ def test_a_second_signal_ends_the_grace(client, name, spawn):
     assert client.get(job).state == wire.JOB_STATE_AVAILABLE
 
 
-def test_an_async_handler_runs_and_is_cancelled(start, run_job):
-    cancelled = []
+def test_an_async_handler_runs_and_is_cancelled(client, name, start, run_job):
+    started, cancelled = [], []
 
     async def exits():
         sys.exit(3)
 
     async def handler(job):
+        started.append(job.id)
         try:
             if job.json().get("exits"):
                 await asyncio.create_task(exits())
@@ -225,7 +233,9 @@ def test_an_async_handler_runs_and_is_cancelled(start, run_job):
     start(handler)
     assert "SystemExit" in run_job({"exits": True}, max_attempts=1).error
     assert run_job({"seconds": 0}).result == b'{"slept":true}'
-    job = run_job({"seconds": 600}, timeout_ms=300, max_attempts=1)
+    job = client.submit(name, {"seconds": 600})
+    until(lambda: job.id in started)
+    client.call(wire.ChangeJobRequest(id=job.id, change="terminate"))
     until(lambda: cancelled == [job.id])
 
 
@@ -277,7 +287,7 @@ def test_the_command_replaces_a_process_whose_handler_does_not_stop(cluster, cli
 def test_the_command_replaces_a_process_that_a_handler_ends_with_code_2(cluster, client, name, cleanup, tmp_path):
     Path(tmp_path, "app.py").write_text(
         "import os, raftdeck\n"
-        f"worker = raftdeck.Worker(raftdeck.Client({cluster.addresses()!r}), lease=2)\n"
+        f"worker = raftdeck.Worker(raftdeck.Client({cluster.addresses()!r}))\n"
         f"worker.handler({name!r})(lambda job: os._exit(2) if job.attempt == 1 else 'survived')\n"
     )
     command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]

@@ -252,12 +252,15 @@ class WorkerTest(unittest.TestCase):
                 job.sleep(0 if self.proceed.is_set() else 2 * WITHIN)
             self.proceed.set()
 
-        self.start(handler, lease=1)
+        worker = self.start(handler, lease=10)
         self.submit()
         self.have_started(1)
         for node in self.cluster.status()["nodes"]:
             os.kill(node["pid"], signal.SIGSTOP)
             self.addCleanup(os.kill, node["pid"], signal.SIGCONT)
+        # Moving the deadline back has the same effect as waiting for the length of the lease.
+        for lease in worker._engine._leases():
+            lease.valid_until -= 10
         self.assertTrue(self.proceed.wait(WITHIN))
 
     def test_a_worker_that_stops_finishes_short_jobs_and_releases_long_ones(self) -> None:
@@ -352,17 +355,10 @@ class GroupsTest(unittest.TestCase):
         places = [(queue, key) for queue in ("", "a", "{b}.c", "hot@2", "hot@9") for key in ("", "x", "y", "z{1}")]
         ids = [client.submit("own", "done", queue=queue, key=key, needs=["gpu"]).id for queue, key in places]
         self.assertEqual({client.wait(job_id, WITHIN).result for job_id in ids}, {b"done"})
-        waiting: list[int] = []
-
-        def is_counted_in_all_groups() -> bool:
-            """The reply leaves out a group that answers late, but the event still releases its jobs."""
-            event = f"go-{len(waiting)}"
-            waiting.extend(client.submit("own", "done", queue=queue, events=[event]).id for queue in ("", "a", "{b}.c"))
-            counted = client.call(wire.EventRequest(name=event)).waiting
-            self.assertEqual({client.wait(job_id, WITHIN).result for job_id in waiting}, {b"done"})
-            return counted == 3
-
-        until(is_counted_in_all_groups)
+        # The reply does not count the jobs of a group that answers late, but the event still releases them.
+        waiting = [client.submit("own", "done", queue=queue, events=["go"]).id for queue in ("", "a", "{b}.c")]
+        client.call(wire.EventRequest(name="go"))
+        self.assertEqual({client.wait(job_id, WITHIN).result for job_id in waiting}, {b"done"})
         with Client(nodes.addresses()) as new:
             self.assertEqual({job.id for job in new.call(wire.ListRequest()).jobs}, {*ids, *waiting})
 

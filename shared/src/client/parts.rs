@@ -106,6 +106,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_event_counts_the_waiting_jobs_of_all_groups() {
+        let reply = |waiting| Outcome::Event(wire::EventReply { waiting, index: 0 });
+        let request = Request::Event(wire::EventRequest::default());
+        assert_eq!(sum(&request, 3, vec![reply(1), reply(0), reply(2)]), reply(3));
+    }
+
+    #[test]
     fn an_operation_is_not_done_only_if_no_group_may_have_done_it() {
         let merged = |outcomes: [&Result<Outcome, ClientError>; 2]| {
             let outcomes = GroupSet::all(3).iter().zip(outcomes.map(Clone::clone)).collect();
