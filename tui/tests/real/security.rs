@@ -129,12 +129,10 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                     assert_eq!(call(&limited, &path).await, Code::PermissionDenied, "{path}");
                 }
                 // Some calls take until their time limit, so the roles call together.
-                let codes =
-                    futures_util::future::join_all(clients.iter().map(|(_, channel)| call(channel, &path))).await;
-                for (column, ((role, _), code)) in clients.iter().zip(codes).enumerate() {
-                    assert_eq!(code == Code::PermissionDenied, cells[column].is_empty(), "{role}: {path}: {code}");
-                    calls += 1;
-                }
+                let checks = clients.iter().zip(&cells);
+                let checks =
+                    checks.map(|((role, channel), cell)| assert_access(channel, &path, *role, !cell.is_empty()));
+                calls += futures_util::future::join_all(checks).await.len();
             }
         }
     }
@@ -142,19 +140,31 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     assert_eq!(call(&anonymous, "/grpc.health.v1.Health/Check").await, Code::Ok);
 }
 
-/// Makes a call with an empty request, which no node executes. Returns how it begins.
+/// Makes a call with an empty request, which no node executes, and waits for the first reply.
 async fn call(channel: &Channel, path: &str) -> Code {
+    call_within(channel, path, TIMEOUT).await.expect("a reply")
+}
+
+/// A refusal must arrive, however long that takes. An allowed call may stay silent, as a stream without events does.
+async fn assert_access(channel: &Channel, path: &str, role: Role, is_allowed: bool) {
+    if is_allowed {
+        let code = call_within(channel, path, Duration::from_secs(2)).await;
+        assert_ne!(code, Some(Code::PermissionDenied), "{role}: {path}");
+    } else {
+        assert_eq!(call(channel, path).await, Code::PermissionDenied, "{role}: {path}");
+    }
+}
+
+async fn call_within(channel: &Channel, path: &str, timeout: Duration) -> Option<Code> {
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await.unwrap();
     let path = PathAndQuery::try_from(path).unwrap();
     let mut request = Request::new(());
-    request.set_timeout(Duration::from_secs(2));
-    let reply = grpc.server_streaming(request, path, ProstCodec::<(), ()>::default()).await;
-    let message = async { reply?.into_inner().message().await };
-    match tokio::time::timeout(Duration::from_secs(3), message).await {
-        Ok(Err(status)) => status.code(),
-        Ok(Ok(_)) | Err(_) => Code::Ok,
-    }
+    request.set_timeout(timeout);
+    let reply = grpc.server_streaming(request, path, ProstCodec::<(), ()>::default());
+    let message = async { reply.await?.into_inner().message().await };
+    let first = tokio::time::timeout(timeout, message).await.ok()?;
+    Some(first.map_or_else(|status| status.code(), |_| Code::Ok))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
