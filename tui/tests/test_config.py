@@ -48,9 +48,10 @@ def test_applied_retention_takes_effect_and_is_restored(own_cluster: Cluster, tm
         assert shown["members"][0]["http"] != "127.0.0.1:1"
 
 
-def test_files_that_differ_are_reported_and_any_handler_is_accepted(own_cluster: Cluster) -> None:
+def test_files_that_differ_are_reported_and_retention_follows_the_majority(own_cluster: Cluster) -> None:
     cluster = own_cluster.up("--nodes", "3")
-    file = edited(cluster, "keep_finished_days = 7", "keep_finished_days = 8")
+    oldest, *_ = [str(cluster.json("submit", "echo", "x", "--wait")["id"]) for _ in range(5)]
+    file = edited(cluster, "keep_finished = 1000000", "keep_finished = 1")
     file.write_text(file.read_text() + '\n[handlers.only_n3]\ncommand = ["cat"]\n')
     restart_with(cluster, "n3", file)
 
@@ -62,12 +63,6 @@ def test_files_that_differ_are_reported_and_any_handler_is_accepted(own_cluster:
     lead(cluster, "n1")
     cluster.run("submit", "only_n3", "x", "--wait")
 
-
-def test_retention_follows_the_files_of_a_majority(own_cluster: Cluster) -> None:
-    cluster = own_cluster.up("--nodes", "3")
-    oldest, *_ = [str(cluster.json("submit", "echo", "x", "--wait")["id"]) for _ in range(5)]
-    file = edited(cluster, "keep_finished = 1000000", "keep_finished = 1")
-    restart_with(cluster, "n3", file)
     lead(cluster, "n3")
     for _ in range(2):
         cluster.run("submit", "echo", "x", "--wait")

@@ -1,20 +1,12 @@
-//! Commands for jobs and queues, and a rolling restart, with real processes.
+//! Commands for jobs and queues, with real processes.
 
-use std::{
-    collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use raftdeck_shared::{
     client::channel,
     describe::describe,
     wire::{
-        NewJob, NodeStatus, Observation, ObserveRequest, admin_client::AdminClient, observation::What,
-        observe_event::Event,
+        NodeStatus, Observation, ObserveRequest, admin_client::AdminClient, observation::What, observe_event::Event,
     },
 };
 use raftdeck_test_support::{
@@ -144,34 +136,6 @@ fn a_restart_without_a_binary_stops_no_node() {
     let restart = cluster.command(&["restart", "--rolling"]).env("RAFTDECK_NODE_PROGRAM", "/nowhere").output().unwrap();
     assert_eq!(restart.stderr, b"error: RAFTDECK_NODE_PROGRAM=/nowhere is not an executable file\n");
     assert_eq!(node()["pid"], before["pid"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_restart_fails_no_submit() {
-    let cluster = Cluster::start(3, "");
-    let (client, stopped) = (cluster.client(None), Arc::new(AtomicBool::new(false)));
-    let submitting = tokio::spawn({
-        let stopped = Arc::clone(&stopped);
-        async move {
-            let mut submitted = 0;
-            while !stopped.load(Ordering::Relaxed) {
-                let job = NewJob { handler: "echo".into(), ..Default::default() };
-                client.submit(job, TIMEOUT).await.unwrap();
-                submitted += 1;
-            }
-            submitted
-        }
-    });
-    let restarted = cluster.call(&["restart", "--rolling", "--json"]).json();
-    stopped.store(true, Ordering::Relaxed);
-    let submitted: u64 = submitting.await.unwrap();
-    let pids = restarted["nodes"].as_array().unwrap().iter().map(|node| node["pid"].as_u64());
-    assert_eq!(pids.collect::<BTreeSet<_>>().len(), 3, "{restarted}");
-    // A job that a stopping node had just claimed returns when its lease ends, and is retried some seconds later.
-    wait_for("every job to complete", 3 * TIMEOUT, async || {
-        wanted(queue(&cluster, "default"), |queue| queue["completed"] == submitted)
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

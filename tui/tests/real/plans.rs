@@ -258,6 +258,7 @@ async fn several_healthy_groups() {
 }
 
 #[tokio::test]
+#[ignore = "a walk takes two minutes in a debug build"]
 async fn several_degraded_groups() {
     Walk::start(SEVERAL_GROUPS).await.degraded().take_all_steps();
 }

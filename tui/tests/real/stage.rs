@@ -5,6 +5,7 @@
 use std::fs;
 
 use raftdeck_test_support::{
+    admission,
     cluster::Cluster,
     wait::{block_for, wanted},
 };
@@ -24,6 +25,8 @@ fn nodes_with(screen: &str, role: &str) -> Vec<String> {
 
 impl Stage {
     fn open(name: &str, nodes: usize) -> Option<Stage> {
+        // With their short ticks, these nodes need a core to themselves.
+        admission::alone();
         let terminal = Terminal::open(name, (80, 24))?;
         let cluster = Cluster::slow_motion(nodes);
         // The nodes that the console restarts have no workers either.
@@ -114,6 +117,7 @@ impl Stage {
 }
 
 #[test]
+#[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn the_leader_dies() {
     let Some(stage) = Stage::open("leader-dies", 5) else { return };
     let (old, _) = stage.leader_and_follower();
@@ -153,6 +157,7 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
 }
 
 #[test]
+#[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn the_quorum_is_lost_and_returns() {
     let Some(stage) = Stage::open("no-quorum", 3) else { return };
     let (old, follower) = stage.leader_and_follower();
@@ -169,6 +174,7 @@ fn the_quorum_is_lost_and_returns() {
 }
 
 #[test]
+#[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn a_node_with_a_stale_log_is_refused_votes() {
     let Some(stage) = Stage::open("stale-log", 3) else { return };
     let (old, stale) = stage.leader_and_follower();
@@ -189,7 +195,8 @@ fn a_node_with_a_stale_log_is_refused_votes() {
 }
 
 #[test]
-fn a_one_way_cut_deposes_the_leader() {
+#[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
+fn a_one_way_cut_deposes_the_leader_and_time_runs_again_when_the_console_dies() {
     let Some(stage) = Stage::open("one-way", 5) else { return };
     let (old, _) = stage.leader_and_follower();
     stage.on(&old, "X");

@@ -1,6 +1,6 @@
 //! A node that is asked to stop lets its jobs finish, and costs the others no attempt.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 
 use raftdeck_shared::{
     ids::JobId,
@@ -87,11 +87,11 @@ async fn a_program_that_is_signalled_together_with_its_node_does_not_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_restart_under_load_costs_no_job_an_attempt() {
+async fn a_rolling_restart_under_load_fails_no_submit_and_costs_no_job_an_attempt() {
     let cluster = Arc::new(Cluster::start(3, "[executor]\nlease_ms = 5000\n"));
     let restarts = tokio::task::spawn_blocking({
         let cluster = Arc::clone(&cluster);
-        move || [(); 2].map(|()| cluster.run("restart --rolling"))
+        move || [(); 2].map(|()| cluster.call(&["restart", "--rolling", "--json"]).json())
     });
     let (client, mut count) = (cluster.client(None), 0);
     while !restarts.is_finished() {
@@ -99,7 +99,10 @@ async fn a_rolling_restart_under_load_costs_no_job_an_attempt() {
         count += client.submit_bulk(vec![job; 4], TIMEOUT).await.unwrap().len() as u64;
         tokio::time::sleep(Duration::from_millis(15)).await;
     }
-    restarts.await.unwrap();
+    let restarts = restarts.await.unwrap();
+    let nodes = restarts.iter().flat_map(|restart| restart["nodes"].as_array().unwrap());
+    let pids: BTreeSet<_> = nodes.map(|node| node["pid"].as_u64()).collect();
+    assert_eq!(pids.len(), 6, "{restarts:?}");
     let drained = async || wanted(cluster.wait_for_leader().await, |leader| leader.live_jobs == 0);
     let queue = wait_for("all jobs", 3 * TIMEOUT, drained).await.queues.remove(0);
     assert_eq!((queue.completed, queue.discarded), (count, 0));
