@@ -18,6 +18,7 @@ fn variants<T: DeserializeOwned>(name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "runs seeds until they have drawn everything"]
 fn seeds_draw_every_operation_on_keys_and_meet_pieces() {
     let operations = [variants::<Op>("Op"), variants::<Action>("Action"), variants::<AuthChange>("AuthChange")];
     let situations = ["ended-in-pieces", "leader-changed-in-pieces", "read-in-pieces", "busy", "lease-expired"];

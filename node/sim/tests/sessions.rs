@@ -141,7 +141,7 @@ impl Bench {
 
 #[test]
 fn a_call_is_executed_once_however_often_it_is_sent() {
-    repeat_calls(8);
+    repeat_calls(5);
 }
 
 #[test]

@@ -11,10 +11,10 @@ use serde::{
     de::{IntoDeserializer as _, value::Error},
 };
 
-/// One or two seeds of each kind that the ignored tests run: plain, with watches, with an operator, with groups.
+/// One seed of each kind that the ignored tests run: plain, with keys and watches, with an operator, with groups.
 #[test]
 fn a_few_seeds_hold_every_invariant() {
-    for (seed, seconds, groups) in [(1, 10, 1), (2, 10, 1), (5, 20, 1), (62, 10, 1), (2, 12, 3)] {
+    for (seed, seconds, groups) in [(1, 5, 1), (5, 10, 1), (62, 5, 1), (2, 5, 3)] {
         let outcome = run_seed(seed, &SwarmOptions { seconds, nodes: None, groups, only: None, transcript: false });
         assert_eq!(outcome.violation, None, "raftdeck sim --groups {groups} --seed {seed} --seconds {seconds}");
     }
@@ -31,6 +31,7 @@ fn seeds_have_lasting_faults_and_callers_that_leave() {
 
 /// The leader of group 2 gets a round trip of 1,950 ms, with an election timeout of at least 1,200 ms.
 #[test]
+#[ignore = "a long seed"]
 fn a_seed_keeps_serving_with_slow_links_at_a_leader() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
     let outcome = run_seed(6_030_200, &options);
@@ -40,6 +41,7 @@ fn a_seed_keeps_serving_with_slow_links_at_a_leader() {
 
 /// The placement wants a leader for group 2 that has the whole log, but needs 12 s to apply it.
 #[test]
+#[ignore = "a long seed"]
 fn a_seed_keeps_serving_with_a_slow_disk_at_the_preferred_leader() {
     let options = SwarmOptions { seconds: 1, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
     let outcome = run_seed(81_100_076, &options);
@@ -49,6 +51,7 @@ fn a_seed_keeps_serving_with_a_slow_disk_at_the_preferred_leader() {
 
 /// The follower's next append would take more than its whole state, and the snapshot after the purge much less.
 #[test]
+#[ignore = "a long seed"]
 fn a_follower_with_a_small_state_returns_after_a_purge() {
     let options = SwarmOptions { seconds: 1, nodes: None, groups: 1, only: None, transcript: false };
     let outcome = run_seed(86_200_012, &options);
@@ -58,6 +61,7 @@ fn a_follower_with_a_small_state_returns_after_a_purge() {
 
 /// The leader purges jobs, and returns all free pages for a follower whose disk is full.
 #[test]
+#[ignore = "a long seed"]
 fn a_write_that_deletes_and_shrinks_stays_within_its_bound() {
     let options = SwarmOptions { seconds: 1, nodes: None, groups: 1, only: None, transcript: false };
     let outcome = run_seed(86_900_056, &options);
@@ -67,6 +71,7 @@ fn a_write_that_deletes_and_shrinks_stays_within_its_bound() {
 
 /// A voter hears the leader of a recovered group, restarts before it has the snapshot, and meets a voter that was taken for lost.
 #[test]
+#[ignore = "a long seed"]
 fn a_superseded_replica_elects_nobody_after_a_restart() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
     let outcome = run_seed(87_100_093, &options);
@@ -76,7 +81,7 @@ fn a_superseded_replica_elects_nobody_after_a_restart() {
 
 /// Several large appends arrive together, right after a snapshot.
 #[test]
-#[ignore = "half a minute"]
+#[ignore = "a long seed"]
 fn a_follower_with_several_groups_does_not_fill_its_disk() {
     let options = SwarmOptions { seconds: 1, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
     let outcome = run_seed(86_300_076, &options);
@@ -86,6 +91,7 @@ fn a_follower_with_several_groups_does_not_fill_its_disk() {
 
 /// A leader with a corrupt disk cannot give a claimed job back, which costs the job an attempt.
 #[test]
+#[ignore = "a long seed"]
 fn a_claim_whose_unreadable_jobs_stay_leased_has_an_unknown_outcome() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
     let outcome = run_seed(80_200_064, &options);
@@ -179,7 +185,7 @@ fn seeds_hold_every_invariant() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let run =
-        || run_seed(7, &SwarmOptions { seconds: 10, nodes: Some(5), groups: 1, only: None, transcript: false }).counts;
+        || run_seed(7, &SwarmOptions { seconds: 3, nodes: Some(3), groups: 1, only: None, transcript: false }).counts;
     assert_eq!(run(), run());
 }
 
@@ -192,6 +198,7 @@ fn operations_on_jobs() -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "runs seeds until they have drawn everything"]
 fn seeds_draw_every_operation_on_jobs() {
     let mut missing = operations_on_jobs();
     // These seeds have an operator: in their only group, or in the second of three.

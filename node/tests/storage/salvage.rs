@@ -139,7 +139,7 @@ fn check(homes: &[&Home], original: &Jobs) -> Result<usize, String> {
     Ok(missing.len())
 }
 
-fn damage_each_page(seed: u64) -> Vec<String> {
+fn damage_pages(seed: u64, stride: usize) -> Vec<String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let intact = filled(&mut rng);
     let original = readable(&state_of(&intact));
@@ -147,7 +147,7 @@ fn damage_each_page(seed: u64) -> Vec<String> {
     let pages = pages_of(&intact);
     let mut failures = Vec::new();
     let mut lost_jobs = 0;
-    for page in &pages {
+    for page in pages.iter().step_by(stride) {
         let place = format!("seed {seed}, {} at {}", page.table, page.offset);
         let damaged = with_damage(&intact, page, &mut rng);
         match salvage(&[&damaged, &intact]) {
@@ -175,13 +175,13 @@ fn damage_each_page(seed: u64) -> Vec<String> {
 
 #[test]
 fn a_salvage_returns_every_job_with_a_good_copy() {
-    assert_eq!(damage_each_page(1).join("\n"), "");
+    assert_eq!(damage_pages(1, 11).join("\n"), "");
 }
 
 #[test]
-#[ignore = "twenty more seeds"]
+#[ignore = "every page, with 21 seeds"]
 fn a_salvage_returns_every_job_with_a_good_copy_with_many_seeds() {
-    assert_eq!(Vec::from_iter((2..=21).flat_map(damage_each_page)).join("\n"), "");
+    assert_eq!(Vec::from_iter((1..=21).flat_map(|seed| damage_pages(seed, 1))).join("\n"), "");
 }
 
 #[test]

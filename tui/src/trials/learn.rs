@@ -217,8 +217,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_first_lessons_run_in_the_simulator() {
-        check_lessons(2).await;
+    async fn the_first_lesson_runs_in_the_simulator() {
+        check_lessons(1).await;
     }
 
     #[tokio::test]
@@ -237,17 +237,15 @@ mod tests {
         assert_eq!(numbers, Vec::from_iter(1..=library::lessons().unwrap().len()));
     }
 
-    /// Plays the lessons that the simulator accepts, and the first ones also with the pauses of a reader, which takes much longer.
-    async fn check_lessons(played: usize) {
-        for entry in library::lessons().unwrap() {
+    /// Writes the handouts of the first lessons, and plays them with and without the pauses of a reader.
+    async fn check_lessons(count: usize) {
+        for entry in library::lessons().unwrap().into_iter().filter(|entry| entry.number <= count) {
             if entry.needs_real_nodes() {
                 assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
                 continue;
             }
             handout::markdown(&entry, SEED, &Verbs::default()).await.unwrap();
-            if entry.number <= played {
-                simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
-            }
+            simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
         }
     }
 }

@@ -244,11 +244,11 @@ fn check(seeds: Range<u64>) {
 
 #[test]
 fn the_diagnosis_agrees_with_the_jobs() {
-    check(0..40);
+    check(0..10);
 }
 
 #[test]
 #[ignore = "many seeds"]
 fn the_diagnosis_agrees_with_the_jobs_for_many_seeds() {
-    check(40..300);
+    check(10..300);
 }

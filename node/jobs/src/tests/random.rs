@@ -658,18 +658,30 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
     digest(&(jobs_digest, tables_digest, meta.next_id, meta.now_ms, meta.finish_seq))
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
-
-    #[test]
-    fn machine_model_and_restarted_machine_agree(steps in steps()) {
+fn check_logs(cases: u32) {
+    proptest!(ProptestConfig::with_cases(cases), |(steps in steps())| {
         let mut bench = Bench::new();
         for step in steps {
             bench.step(step);
         }
         bench.check_calls();
         bench.check_tables();
-    }
+    });
+}
+
+#[test]
+fn machine_model_and_restarted_machine_agree() {
+    check_logs(100);
+}
+
+#[test]
+#[ignore = "500 logs"]
+fn machine_model_and_restarted_machine_agree_on_many_logs() {
+    check_logs(500);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
     fn arbitrary_bytes_are_a_command_or_an_error(version in 1..3_u8, bytes in vec(any::<u8>(), 0..64)) {

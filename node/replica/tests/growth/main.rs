@@ -7,7 +7,7 @@ mod dimensions;
 mod log;
 mod steps;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, thread};
 
 use raftdeck_replica::group::Machine;
 
@@ -33,26 +33,33 @@ fn grown(dimension: &Dimension, size: usize) -> (Log, f64) {
     (log, counted as f64 / allocated.bytes_current as f64)
 }
 
-#[test]
-fn memory_is_counted_and_work_does_not_grow() {
+fn faults_of(dimension: &Dimension) -> Vec<String> {
     let mut faults = Vec::new();
-    for dimension in DIMENSIONS {
-        let name = dimension.name;
-        let (mut usual, usual_part) = grown(dimension, dimension.usual);
-        let (mut large, large_part) = grown(dimension, 10 * dimension.usual);
-        println!("{name}: {usual_part:.2} and {large_part:.2} of the memory is counted");
-        for part in [usual_part, large_part].into_iter().filter(|part| (part - 1.0).abs() > MEMORY_TOLERANCE) {
-            faults.push(format!("{name}: {part:.2} of the memory is counted"));
-        }
-        for table in dimension.tables.iter().filter(|table| !large.written.contains(*table)) {
-            faults.push(format!("{name}: the table {table} has no row"));
-        }
-        for ((step, usual), (_, large)) in steps::measure(&mut usual).into_iter().zip(steps::measure(&mut large)) {
-            if large > 2 * usual.max(WORK_NOISE) {
-                faults.push(format!("{name}: the work of {step} grows from {usual} to {large}"));
-            }
+    let name = dimension.name;
+    let (mut usual, usual_part) = grown(dimension, dimension.usual);
+    let (mut large, large_part) = grown(dimension, 10 * dimension.usual);
+    println!("{name}: {usual_part:.2} and {large_part:.2} of the memory is counted");
+    for part in [usual_part, large_part].into_iter().filter(|part| (part - 1.0).abs() > MEMORY_TOLERANCE) {
+        faults.push(format!("{name}: {part:.2} of the memory is counted"));
+    }
+    for table in dimension.tables.iter().filter(|table| !large.written.contains(*table)) {
+        faults.push(format!("{name}: the table {table} has no row"));
+    }
+    for ((step, usual), (_, large)) in steps::measure(&mut usual).into_iter().zip(steps::measure(&mut large)) {
+        if large > 2 * usual.max(WORK_NOISE) {
+            faults.push(format!("{name}: the work of {step} grows from {usual} to {large}"));
         }
     }
+    faults
+}
+
+#[test]
+fn memory_is_counted_and_work_does_not_grow() {
+    // Allocations are counted for each thread, so the dimensions can grow side by side.
+    let faults: Vec<String> = thread::scope(|scope| {
+        let threads = Vec::from_iter(DIMENSIONS.iter().map(|dimension| scope.spawn(|| faults_of(dimension))));
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
     assert!(faults.is_empty(), "{faults:#?}");
 }
 

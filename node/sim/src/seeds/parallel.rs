@@ -48,9 +48,9 @@ mod tests {
     fn seeds_before_a_break_are_finished() {
         let options = SwarmOptions { seconds: 1, nodes: Some(1), groups: 1, only: Some([].into()), transcript: false };
         let stop =
-            |outcome: &Outcome| if outcome.seed == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+            |outcome: &Outcome| if outcome.seed == 2 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         let seeds: Vec<u64> = run_seeds(1..=1_000_000, &options, stop).iter().map(|outcome| outcome.seed).collect();
-        assert_eq!(seeds[..3], [1, 2, 3]);
+        assert_eq!(seeds[..2], [1, 2]);
         assert!(seeds.len() < 1000);
     }
 }

@@ -147,14 +147,13 @@ fn bodies() -> impl Strategy<Value = Body> {
     ]
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
-    #[test]
-    fn random_sessions_do_not_panic(
+fn check_sessions(cases: u32) {
+    let config = ProptestConfig::with_cases(cases);
+    proptest!(config, |(
         from_split in any::<bool>(),
         session in proptest::collection::vec((bodies(), numbers()), 1..60),
-        sizes in proptest::collection::vec((1..250u16, 1..80u16), 1..4),
-    ) {
+        sizes in proptest::collection::vec((1..250u16, 1..80u16), 1..4)
+    )| {
         let mut console = if from_split { split() } else { TestConsole::new(5) };
         for (at, (body, ms)) in session.into_iter().enumerate() {
             console.run_ms = console.run_ms.saturating_add(ms % 1000);
@@ -178,7 +177,18 @@ proptest! {
         for (width, height) in sizes.into_iter().chain([(1, 1), (60, 16), (80, 24), (249, 79)]) {
             buffer(&console.model, width, height);
         }
-    }
+    });
+}
+
+#[test]
+fn random_sessions_do_not_panic() {
+    check_sessions(16);
+}
+
+#[test]
+#[ignore = "96 sessions"]
+fn random_sessions_do_not_panic_in_a_long_run() {
+    check_sessions(96);
 }
 
 #[test]

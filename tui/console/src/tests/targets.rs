@@ -318,14 +318,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(65), max_shrink_iters: 20, ..ProptestConfig::with_cases(24) })]
-
-    #[test]
-    fn an_action_changes_the_chosen_objects_and_names_them(
+fn check_actions(cases: u32) {
+    let config =
+        ProptestConfig { rng_seed: RngSeed::Fixed(65), max_shrink_iters: 20, ..ProptestConfig::with_cases(cases) };
+    proptest!(config, |(
         names in prop::collection::btree_set("-?queue-node-(eu|us|日本|é)-production-1b?(-in-a-zone-with-a-long-name)?", OBJECTS),
-        steps in prop::collection::vec(step(), 0..14),
-    ) {
+        steps in prop::collection::vec(step(), 0..14)
+    )| {
         let names = Vec::from_iter(names);
         for binding in bindings::ALL.iter() {
             let Some(capacity) = capacity(binding) else { continue };
@@ -339,7 +338,18 @@ proptest! {
             let said = toast(&session.console);
             prop_assert_eq!(changed, expected, "{} in {}: {}", binding.name, binding.when.name(), said);
         }
-    }
+    });
+}
+
+#[test]
+fn an_action_changes_the_chosen_objects_and_names_them() {
+    check_actions(2);
+}
+
+#[test]
+#[ignore = "24 sessions"]
+fn an_action_changes_the_chosen_objects_and_names_them_in_many_sessions() {
+    check_actions(24);
 }
 
 #[test]
