@@ -14,7 +14,7 @@ pub struct LogFormat(pub u32);
 
 impl LogFormat {
     /// The newest format that this release reads.
-    pub const NEWEST: LogFormat = LogFormat(7);
+    pub const NEWEST: LogFormat = LogFormat(8);
 
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
@@ -93,6 +93,8 @@ pub enum Feature {
     Hold,
     /// The payloads of a submit may be compressed in the log.
     CompressedPayloads,
+    /// Replacing a setting keeps the state of the fields that did not change: the used part of a rate, and the missed times of a schedule.
+    NarrowChanges,
 }
 
 impl Feature {
@@ -127,6 +129,7 @@ impl Feature {
             | Feature::RetentionBytes
             | Feature::Hold
             | Feature::CompressedPayloads => LogFormat(7),
+            Feature::NarrowChanges => LogFormat(8),
         }
     }
 }

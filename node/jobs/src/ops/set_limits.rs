@@ -113,6 +113,36 @@ mod tests {
         assert_eq!(starts.len(), 9, "in 2.8 s");
     }
 
+    /// Uses up the rates of a queue and of a key, changes the limits, and returns how many jobs start then.
+    fn starts_after_change(mut log: TestLog, before: QueueLimits, after: QueueLimits) -> usize {
+        limit(&mut log, before);
+        for _ in 0..6 {
+            log.submit_with(job(), key("x")).unwrap();
+        }
+        assert_eq!(claimed(&mut log).len(), 2);
+        limit(&mut log, after);
+        claimed(&mut log).len()
+    }
+
+    #[test]
+    fn only_a_change_of_a_rate_refills_it() {
+        let hourly = |jobs| Some(Rate { jobs, period_ms: 3_600_000 });
+        let parallel = QueueLimits { running_per_key: Some(9), ..QueueLimits::default() };
+        let of_queue = |jobs| QueueLimits { rate: hourly(jobs), ..parallel };
+        let of_key = |jobs| QueueLimits { rate_per_key: hourly(jobs), ..parallel };
+        for (before, raised) in [(of_queue(2), of_queue(3)), (of_key(2), of_key(3))] {
+            for unrelated in [
+                QueueLimits { max_wait_ms: Some(1), ..before },
+                QueueLimits { running: Some(50), ..before },
+                QueueLimits { running_per_key: Some(8), ..before },
+            ] {
+                assert_eq!(starts_after_change(TestLog::with_steps_of(100), before, unrelated), 0, "{unrelated:?}");
+                assert_eq!(starts_after_change(TestLog::new(), before, unrelated), 2, "older logs replay unchanged");
+            }
+            assert_eq!(starts_after_change(TestLog::with_steps_of(100), before, raised), 3);
+        }
+    }
+
     #[test]
     fn jobs_with_one_key_run_one_at_a_time_in_their_order() {
         let mut log = TestLog::new();

@@ -103,7 +103,13 @@ impl Jobs {
             Some(_) | None => true,
         };
         if changed {
+            let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
             self.schedules.set(name, (**schedule).clone(), at.now_ms);
+            if self.format.has(Feature::NarrowChanges)
+                && let Some(next_ms) = next_ms
+            {
+                self.schedules.keep_next(name, next_ms, at.now_ms);
+            }
             if self.format.has(Feature::SupersededJobs)
                 && let Some(state) = self.schedules.states.get_mut(name)
             {

@@ -328,6 +328,14 @@ impl Schedules {
         self.set_next(name, next_ms);
     }
 
+    /// After a replacement, keeps a time that is overdue if the new definition has that time too. Otherwise editing the payload of a
+    /// schedule would drop the runs that it has yet to make up.
+    pub(crate) fn keep_next(&mut self, name: &Name, next_ms: u64, now_ms: u64) {
+        if next_ms <= now_ms && self.next_after(name, next_ms.saturating_sub(1)) == Some(next_ms) {
+            self.set_next(name, Some(next_ms));
+        }
+    }
+
     fn set_next(&mut self, name: &Name, next_ms: Option<u64>) {
         let Some(state) = self.states.get_mut(name) else { return };
         if let Some(before_ms) = std::mem::replace(&mut state.next_ms, next_ms) {

@@ -22,11 +22,16 @@ impl Table for SweepTable {
     type Value = Vec<(Name, QueueLimits)>;
 }
 
+/// The limits that a line still has, if the sweep has not reached it.
+fn earlier_limits(ranges: &[(Name, QueueLimits)], line: &Name) -> Option<QueueLimits> {
+    ranges.iter().rfind(|(after, _)| after < line).map(|(_, limits)| *limits)
+}
+
 impl Limited {
     /// The limits that hold for one line of a queue.
     pub(super) fn of_line(&self, queue: &Name, line: &Name) -> QueueLimits {
-        let earlier = self.sweeps.get(queue).and_then(|ranges| ranges.iter().rfind(|(after, _)| after < line));
-        earlier.map(|(_, limits)| *limits).or_else(|| self.of(queue)).unwrap_or_default()
+        let earlier = self.sweeps.get(queue).and_then(|ranges| earlier_limits(ranges, line));
+        earlier.or_else(|| self.of(queue)).unwrap_or_default()
     }
 }
 
@@ -35,7 +40,8 @@ impl Jobs {
     pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits) {
         let now = self.queue_limits(queue);
         let has_rate = before.rate_per_key.or(now.rate_per_key).is_some();
-        if !has_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
+        let restarts_rate = has_rate && self.restarts_rate(before.rate_per_key, now.rate_per_key);
+        if !restarts_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
             return;
         }
         let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
@@ -58,6 +64,9 @@ impl Jobs {
 
     fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize) {
         let lines = self.lines_to_sweep(queue, &ranges[0].0, maximum);
+        let rate = self.queue_limits(queue).rate_per_key;
+        let earlier_rate = |line| earlier_limits(&ranges, line).and_then(|limits| limits.rate_per_key);
+        let restarts = Vec::from_iter(lines.iter().map(|line| self.restarts_rate(earlier_rate(line), rate)));
         match lines.last().filter(|_| lines.len() == maximum) {
             Some(last) => {
                 ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
@@ -66,9 +75,11 @@ impl Jobs {
             }
             None => _ = self.limited.sweeps.remove(queue),
         }
-        for line in lines {
-            self.limited.set_starts(line.clone(), Starts::default());
-            self.ledger.refund(Holding::Rates, &line);
+        for (line, restarts_rate) in lines.into_iter().zip(restarts) {
+            if restarts_rate {
+                self.limited.set_starts(line.clone(), Starts::default());
+                self.ledger.refund(Holding::Rates, &line);
+            }
             self.refresh_line(queue, &line);
         }
     }

@@ -7,7 +7,7 @@
 //! Invariant: how many jobs a queue or a key may start follows from what is persisted, not from the moment at which it was last
 //! calculated. Otherwise, a node that restarted would give out other jobs than the others.
 
-use raftdeck_machine::{Map, Set, Table, Tracked, digest, footprint};
+use raftdeck_machine::{Feature, Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
     JobId, JobState, Name, Subject, scoped,
     validation::{Invalid, between},
@@ -240,7 +240,7 @@ impl Limited {
         Some(scope)
     }
 
-    /// Sets the limits of a queue. Its rate begins anew, and a sweep does the same for its keys.
+    /// Sets the limits of a queue. The caller decides whether its recent starts still count.
     pub(crate) fn set(&mut self, queue: &Name, limits: QueueLimits) {
         if limits == QueueLimits::default() {
             self.table.remove(queue);
@@ -248,7 +248,6 @@ impl Limited {
         } else {
             self.table.insert(queue.clone(), StoredLimits::of(limits));
         }
-        self.set_starts(queue.clone(), Starts::default());
     }
 
     /// Notes how many of its `available` jobs a queue gives now; `None` for all.
@@ -324,11 +323,19 @@ impl Jobs {
     pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits) {
         let before = self.queue_limits(queue);
         self.limited.set(queue, limits);
+        if self.restarts_rate(before.rate, limits.rate) {
+            self.limited.set_starts(queue.clone(), Starts::default());
+        }
         if limits.max_discarded_ppm != before.max_discarded_ppm {
             self.statistics.dismiss_queue(queue);
         }
         self.begin_sweep(queue, before);
         self.refresh_room(queue);
+    }
+
+    /// Whether a change of limits forgets the starts that were counted against a rate. Older log formats always forget them.
+    pub(super) fn restarts_rate(&self, before: Option<Rate>, now: Option<Rate>) -> bool {
+        before != now || !self.format.has(Feature::NarrowChanges)
     }
 
     /// Something in a queue changed: finds out how many of its jobs can start.

@@ -51,6 +51,20 @@ fn unique(until: Until) -> JobOption {
 }
 
 #[test]
+fn a_new_payload_keeps_the_times_that_are_yet_to_be_made_up() {
+    let schedule = Schedule { catch_up: CatchUp::All, catch_up_ms: HOUR_MS, ..every_5s(Overlap::Allow) };
+    let runs_after_edit = |mut log: TestLog| {
+        set(&mut log, &schedule, "old");
+        log.wait(60_000);
+        set(&mut log, &schedule, "new");
+        log.tick();
+        log.jobs().live_count()
+    };
+    assert_eq!(runs_after_edit(newest()), 12);
+    assert_eq!(runs_after_edit(TestLog::new()), 0, "older logs replay unchanged");
+}
+
+#[test]
 fn the_next_run_supersedes_a_failing_job_of_a_replaced_definition() {
     for schedule in [
         every_5s(Overlap::Skip),
