@@ -18,7 +18,10 @@ use tonic::{
     server::{self, UnaryService},
 };
 
-use crate::codec::{buffer_settings, decode};
+use crate::{
+    client::is_failure_of_connection,
+    codec::{buffer_settings, decode},
+};
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -110,7 +113,17 @@ where
     grpc.ready().await.map_err(|error| Status::unknown(format!("Service was not ready: {}", error.into())))?;
     let (service, method) = path[1..].split_once('/').expect("a path names a service and a method");
     request.extensions_mut().insert(GrpcMethod::new(service, method));
-    grpc.unary(request, http::uri::PathAndQuery::from_static(path), UntypedCodec).await
+    grpc.unary(request, http::uri::PathAndQuery::from_static(path), UntypedCodec).await.map_err(correct_code)
+}
+
+/// Many callers decide by the code alone whether a call was done, so a failed connection must not keep the code of a refusal.
+fn correct_code(status: Status) -> Status {
+    if !is_failure_of_connection(&status) {
+        return status;
+    }
+    let mut corrected = Status::unavailable(format!("the connection was lost: {}", status.message()));
+    corrected.set_source(Arc::new(status));
+    corrected
 }
 
 type PendingReply = BoxFuture<'static, Reply<Box<dyn Outgoing>>>;

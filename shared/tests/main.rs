@@ -3,6 +3,7 @@
 
 mod added_fields;
 mod client;
+mod connection;
 mod describe;
 mod generated;
 mod search;

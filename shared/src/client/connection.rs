@@ -28,6 +28,11 @@ use crate::{
 /// Largest message on the api listener: a bulk with 4 MiB of payload, and what is around it.
 pub const API_MESSAGE_BYTES_MAX: usize = 6 << 20;
 
+/// The HTTP/2 window of a connection: the largest that the protocol allows. Each stream has its own, much smaller window, which limits
+/// the memory that it takes. With the default window, a few streams that nobody reads would block all other calls, and many small
+/// unread messages would make h2 close the connection.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+
 /// A channel without TLS. See [`Credentials::channel`].
 ///
 /// # Errors
@@ -113,7 +118,10 @@ impl Connector {
                 .map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
             headers.cluster_id = Some(id.parse().expect("a name is ASCII"));
         }
-        let endpoint = endpoint.http2_keep_alive_interval(dial.silent_max).keep_alive_timeout(dial.silent_max);
+        let endpoint = endpoint
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .http2_keep_alive_interval(dial.silent_max)
+            .keep_alive_timeout(dial.silent_max);
         Ok(Connector {
             credentials: credentials.clone(),
             headers,

@@ -1,5 +1,7 @@
 //! How a request fails.
 
+use std::error::Error as _;
+
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -76,4 +78,11 @@ pub fn is_from_other_cluster(status: &Status) -> bool {
 #[must_use]
 pub fn never_sent(status: &Status) -> bool {
     NotConnected::in_status(status).is_some() || is_from_other_cluster(status)
+}
+
+/// Whether a status looks like a node's refusal, but the connection has failed. Tonic reports two errors of HTTP/2 with these codes,
+/// and only a status that the transport made has a source. The node may have executed the call.
+pub(crate) fn is_failure_of_connection(status: &Status) -> bool {
+    let looks_like_refusal = matches!(status.code(), Code::ResourceExhausted | Code::PermissionDenied);
+    looks_like_refusal && status.source().is_some() && !never_sent(status)
 }

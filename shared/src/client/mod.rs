@@ -67,6 +67,7 @@ mod shares;
 mod token;
 
 #[doc(hidden)]
+pub(crate) use self::error::is_failure_of_connection;
 pub use self::{
     added_fields::check_fields,
     requester::{AttemptListener, error_of_attempt},

@@ -14,7 +14,10 @@ use tonic::{Code, Status};
 use super::{
     NotConnected, added_fields,
     attempt::Attempt,
-    error::{ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, is_from_other_cluster, never_sent},
+    error::{
+        ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, is_failure_of_connection, is_from_other_cluster,
+        never_sent,
+    },
     routes::{Route, Routes},
 };
 use crate::wire::ProblemCause;
@@ -119,6 +122,7 @@ impl Verdict {
     fn of(status: &Status, repeat: Repeat) -> Verdict {
         match status.code() {
             _ if is_refusal_of_proxy(status) => Verdict::Refused,
+            _ if is_failure_of_connection(status) => Verdict::Unknown,
             Code::FailedPrecondition if is_from_other_cluster(status) => Verdict::NotSent,
             Code::FailedPrecondition => Verdict::NotLeader,
             // For an operation on jobs, another leader replaced its entry. A change of the cluster was decided against.
