@@ -74,3 +74,22 @@ async fn entries_have_arguments_and_outcomes_and_are_found_behind_many_events() 
     assert_eq!(entries(&cluster, &["--match", "EVENT", "-n", "1000"]).len(), 300);
     assert_eq!(entries(&cluster, &["--until", "1h"]).len(), 0);
 }
+
+#[tokio::test]
+async fn each_change_of_members_is_recorded_once_also_if_it_removes_the_leader() {
+    let cluster = Cluster::start(3, "");
+    cluster.run("add n4");
+    let leader = cluster.wait_for_leader().await.name;
+    let follower = if leader == "n1" { "n2" } else { "n1" };
+    cluster.run(&format!("remove {follower}"));
+    cluster.run(&format!("remove {leader}"));
+    cluster.run("submit echo afterwards");
+
+    let entries = entries(&cluster, &[]);
+    let outcomes = |request: &str| {
+        let matching = entries.iter().filter(|entry| entry["request"].get(request).is_some());
+        Vec::from_iter(matching.map(|entry| entry["outcome"].as_str().unwrap()))
+    };
+    assert_eq!(outcomes("add_member"), ["done"], "{entries:?}");
+    assert_eq!(outcomes("remove_member"), ["done", "done"], "{entries:?}");
+}

@@ -1,6 +1,7 @@
 //! What arrives at a replica.
 
 use bytes::Bytes;
+use raftdeck_access::audit::Note;
 use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
 use raftdeck_shared::wire::DiskSpace;
 
@@ -86,6 +87,33 @@ pub enum Change {
     Voters(Vec<NodeId>),
     /// This is to be the membership.
     To(Box<Membership>),
+    /// A change with its entry for the audit log. The leader appends that entry directly after the new membership. So it commits only
+    /// if the change does, and before a leader that removes itself steps down.
+    Audited {
+        change: Box<Change>,
+        note: Box<Note>,
+    },
+}
+
+impl Change {
+    /// Adds an entry for the audit log, if there is one.
+    #[must_use]
+    pub fn with_note(self, note: Option<Box<Note>>) -> Change {
+        match note {
+            Some(note) => Change::Audited { change: Box::new(self), note },
+            None => self,
+        }
+    }
+
+    /// The node that this change removes.
+    #[must_use]
+    pub fn removed_node(&self) -> Option<NodeId> {
+        match self {
+            Change::Remove { node } => Some(*node),
+            Change::Audited { change, .. } => change.removed_node(),
+            Change::Add { .. } | Change::Voters(_) | Change::To(_) => None,
+        }
+    }
 }
 
 /// What follows when a guarded change has passed its check.

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_access::audit::Note;
 use raftdeck_raft::{
     ChangeError, Entry, EntryKind, Index, Learner, Membership, NodeId, Raft, RoleKind, Term, TransferError,
     TransferOutcome,
@@ -26,6 +27,8 @@ pub(super) struct Changes {
     /// Changes whose joint membership is applied. They wait until it ends: before that, a node that leaves may still be
     /// needed for a majority.
     joint: Vec<Waiting>,
+    /// The entry for the audit log of the change that has begun in this round.
+    note: Option<Box<Note>>,
 }
 
 impl Changes {
@@ -70,13 +73,19 @@ impl Changes {
 
     /// Begins a membership change.
     pub(super) fn begin(&mut self, raft: &mut Raft, waiting: Waiting, change: Change, answers: &mut Answers) {
+        let note = if let Change::Audited { note, .. } = &change { Some(note.clone()) } else { None };
         let begun = next_membership(raft, change).and_then(|next| raft.change_membership(next).map_err(change_refused));
         match begun {
             Ok((term, index)) => {
                 self.begun.insert((index, term), waiting);
+                self.note = note;
             }
             Err(refused) => answers.push((waiting.ticket, Err(refused))),
         }
+    }
+
+    pub(super) fn take_note(&mut self) -> Option<Box<Note>> {
+        self.note.take()
     }
 
     /// Answers the changes that have waited too long: a node that no longer leads may never apply their entries.
@@ -162,6 +171,7 @@ fn next_membership(raft: &Raft, change: Change) -> Result<Membership, Refused> {
             next.voters.remove(&node);
             next.learners.remove(&node);
         }
+        Change::Audited { change, .. } => return next_membership(raft, *change),
         Change::To(membership) => next = *membership,
         Change::Voters(voters) => {
             for node in &voters {

@@ -350,6 +350,7 @@ impl Replica {
             }
         }
         self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);
+        self.record_change(&mut proposals, now_ms);
         self.share_jobs(&mut proposals, now_ms);
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
         let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);

@@ -3,6 +3,7 @@
 //! Every call ends by its deadline. A change that has begun continues without its caller: the leader promotes the
 //! learner and ends the joint membership.
 
+use raftdeck_access::audit::Note;
 use raftdeck_placement::State;
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
 use raftdeck_replica::{
@@ -38,8 +39,13 @@ pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply,
 }
 
 /// Adds a member.
-pub(super) async fn add(context: &NodeContext, request: wire::AddMemberRequest) -> Result<wire::ChangeReply, Status> {
-    change(context, Control::GuardedChange(addition(context, request)?, ChangeMode::Apply)).await
+pub(super) async fn add(
+    context: &NodeContext,
+    request: wire::AddMemberRequest,
+    note: Option<Box<Note>>,
+) -> Result<wire::ChangeReply, Status> {
+    let addition = addition(context, request)?.with_note(note);
+    change(context, Control::GuardedChange(addition, ChangeMode::Apply)).await
 }
 
 /// Validates the request to add a member.
@@ -74,6 +80,7 @@ fn addition(context: &NodeContext, request: wire::AddMemberRequest) -> Result<Ch
 pub(super) async fn remove(
     context: &NodeContext,
     request: wire::RemoveMemberRequest,
+    note: Option<Box<Note>>,
 ) -> Result<wire::ChangeReply, Status> {
     let node = NodeId(request.node);
     if context.handles.len() > 1 && context.group == GroupId::FIRST {
@@ -87,7 +94,7 @@ pub(super) async fn remove(
             .await?;
         check_may_leave(context, node)?; // A move to it may have begun in between. None can begin now.
     }
-    let removal = Change::Remove { node };
+    let removal = Change::Remove { node }.with_note(note);
     let control =
         if request.force { Control::Change(removal) } else { Control::GuardedChange(removal, ChangeMode::Apply) };
     change(context, control).await
@@ -153,7 +160,7 @@ async fn change(context: &NodeContext, control: Control) -> Result<wire::ChangeR
 }
 
 async fn ask_replica(context: &NodeContext, control: Control) -> Result<Index, RequestError> {
-    if matches!(control, Control::GuardedChange(Change::Remove { node }, _) if node == context.node) {
+    if matches!(&control, Control::GuardedChange(change, _) if change.removed_node() == Some(context.node)) {
         Box::pin(succession::check(context)).await?;
     }
     context.handle.control(control).await

@@ -281,10 +281,12 @@ impl Admin for AdminService {
         // The entry is written before the request is checked.
         let [name, peer, api, etcd, http] = [name, peer, api, etcd, http].map(|text| format!("{text:.300}"));
         let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
-        let record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));
-        let begun = record.around(&self.context, membership::add(&self.context, request.into_inner())).await?;
-        record.move_to_log(&self.context).await;
-        Ok(Response::new(begun))
+        let mut record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));
+        let note = record.replicate(&self.context);
+        record
+            .around(&self.context, membership::add(&self.context, request.into_inner(), note))
+            .await
+            .map(Response::new)
     }
 
     async fn remove_member(
@@ -292,10 +294,12 @@ impl Admin for AdminService {
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
         let details = Vec::from_iter(request.get_ref().force.then(|| "force=true".into()));
-        let record = self.record(&request, Asked::RemoveMember(request.get_ref().node), details);
-        let begun = record.around(&self.context, membership::remove(&self.context, request.into_inner())).await?;
-        record.move_to_log(&self.context).await;
-        Ok(Response::new(begun))
+        let mut record = self.record(&request, Asked::RemoveMember(request.get_ref().node), details);
+        let note = record.replicate(&self.context);
+        record
+            .around(&self.context, membership::remove(&self.context, request.into_inner(), note))
+            .await
+            .map(Response::new)
     }
 
     async fn check_member_change(

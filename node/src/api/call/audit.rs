@@ -7,7 +7,6 @@ use std::time::Duration;
 use prost::Message as _;
 use raftdeck_access::audit::{Note, Outcome, Trail};
 use raftdeck_host::clock::wall_ms;
-use raftdeck_replica::group::Op;
 use raftdeck_shared::{
     audit,
     describe::describe,
@@ -20,7 +19,6 @@ use tracing::info;
 use crate::{
     access::{Caller, audit_log::WITHDRAWN},
     context::NodeContext,
-    handle::Proposal,
 };
 
 /// Time for an entry without an operation to commit. After it, this node keeps the entry in its own file.
@@ -118,13 +116,6 @@ impl Record {
         reply
     }
 
-    /// Moves the entry of a request that is done from this node's file into the replicated log, if this node leads.
-    pub(crate) async fn move_to_log(&self, context: &NodeContext) {
-        if append(context, self.note(context), Outcome::Done(String::new())).await.is_ok() {
-            self.write(context, None);
-        }
-    }
-
     fn records_refusal(&self, context: &NodeContext) -> bool {
         match self.asked.request {
             // A wrong name or id may be a secret in the wrong place.
@@ -148,15 +139,6 @@ impl Record {
         let what = Some(What::Operator(Box::new(asked)));
         Observation { at_ms: self.at_ms, node: context.node.0, group: context.group.0, what, ..Default::default() }
     }
-}
-
-/// Adds an entry without an operation to the log of the group that this node leads.
-pub(crate) async fn append(context: &NodeContext, note: Note, outcome: Outcome) -> Result<(), Status> {
-    if !context.handle.replica_state().borrow().replicates_audit {
-        return Err(Status::unimplemented("a member cannot read entries of the audit log"));
-    }
-    let proposal = Proposal::of(Op::Record(Box::new((note, outcome))));
-    super::with_timeout(context, RECORD_MAX, context.handle.request(proposal)).await.map(drop)
 }
 
 /// Returns `None` if the request was certainly not executed.

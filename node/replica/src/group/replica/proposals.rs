@@ -1,5 +1,6 @@
 //! How requests become log entries: which of them share one, and what the leader adds.
 
+use raftdeck_access::audit;
 use raftdeck_machine::{Feature, LogFormat, Operation as _, Service};
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
 use raftdeck_types::ordered::Collect as _;
@@ -88,6 +89,14 @@ impl Replica {
             self.originals.insert(session, Original::Proposed);
         }
         proposals.last_mut().expect("there is one now").add(call, ticket);
+    }
+
+    /// Proposes the entry for the audit log of a membership change that this round has appended.
+    pub(super) fn record_change(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+        if let Some(note) = self.changes.take_note() {
+            let record = Op::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
+            self.join(proposals, now_ms, None, Call::of(record));
+        }
     }
 
     /// Whether operations can carry their entries for the audit log. Only a leader knows that before the log has the format.

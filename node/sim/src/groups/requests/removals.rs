@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - no unforced change ends a quorum, and none is refused that keeps it;
+//! - the audit log has each removal exactly once, also that of the leader;
 //! - a dry run has the verdict of the real change;
 //! - no change of members changes a setting, also after elections and restarts; an edit of the files still does.
 
@@ -10,10 +11,11 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
+use raftdeck_access::audit::{Note, Trail};
 use raftdeck_jobs::{NewJob, Op, Submit};
-use raftdeck_raft::{GroupId, Index, NodeId};
+use raftdeck_raft::{EntryKind, GroupId, Index, NodeId};
 use raftdeck_replica::{
-    group::{Change, ChangeMode, Refused, Ticket},
+    group::{self, Change, ChangeMode, Command, Refused, Ticket},
     scheduler::Proposal,
 };
 use raftdeck_shared::cluster::{ClusterSettings, JobSettings};
@@ -45,6 +47,10 @@ const KEEPS_QUORUM: &str = "no unforced change of members ends a quorum";
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let ended = catch_unwind(AssertUnwindSafe(|| Run::new(options, outcome)?.shrink()));
     outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+}
+
+fn note_of_removal(node: NodeId) -> Note {
+    Note { trail: Trail::Administration, request: format!("remove {node}").into(), records_refusal: false }
 }
 
 struct Run<'a> {
@@ -117,6 +123,8 @@ impl<'a> Run<'a> {
             self.voters = remaining;
         }
         self.commit()?;
+        let records = self.records_of_removal(node);
+        check(records == usize::from(is_removed), "each removal is audited once", (&evidence, records))?;
         if is_removed {
             self.world.nodes.kill_for_good(node);
         }
@@ -127,7 +135,8 @@ impl<'a> Run<'a> {
     fn request_removal(&mut self, node: NodeId, mode: ChangeMode) -> Result<bool, Violation> {
         self.until(|run| {
             let Some(leader) = run.leader() else { return Ok(None) };
-            let ticket = run.cluster().steer(leader, Steer::GuardedChange(Change::Remove { node }, mode))?;
+            let removal = Change::Remove { node }.with_note(Some(Box::new(note_of_removal(node))));
+            let ticket = run.cluster().steer(leader, Steer::GuardedChange(removal, mode))?;
             match run.until(|run| Ok(run.answers.remove(&ticket)))? {
                 Ok(_) => Ok(Some(true)),
                 Err(Refused::LosesQuorum(_)) => Ok(Some(false)),
@@ -135,6 +144,16 @@ impl<'a> Run<'a> {
                 Err(other) => Err(Violation::Feature { invariant: KEEPS_QUORUM, evidence: other.to_string() }),
             }
         })
+    }
+
+    /// Counts the committed entries for the audit log that say that a node was removed.
+    fn records_of_removal(&self, node: NodeId) -> usize {
+        let commands = self.world.nodes.first().committed_entries().iter().filter_map(|entry| match &entry.kind {
+            EntryKind::Command(bytes) => Command::decode(bytes).ok(),
+            EntryKind::Noop | EntryKind::Membership(_) => None,
+        });
+        let calls = commands.flat_map(|command| command.calls);
+        calls.filter(|call| matches!(&call.op, group::Op::Record(record) if record.0 == note_of_removal(node))).count()
     }
 
     /// Brings all voters back, and restarts some that were running.
