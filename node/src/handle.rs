@@ -117,6 +117,8 @@ pub struct ReplicaState {
     pub in_touch: bool,
     /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
     pub is_resyncing: bool,
+    /// The group was recovered without this replica, which has halted.
+    pub is_superseded: bool,
     /// Its own disk stores no entries.
     pub is_disk_stalled: bool,
     pub is_commit_stalled: bool,

@@ -220,8 +220,8 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::SecondCopy,
         name: "second_copy",
         severity: Severity::Critical,
-        hint: "empty its directory",
-        advice: "give the node an empty data directory",
+        hint: "export, then empty it",
+        advice: "stop the node, export its jobs with `raftdeck recover NODE --merge --to FILE`, and then give it an empty data directory",
     },
     Description {
         kind: Kind::Diverged,
@@ -284,7 +284,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "removed",
         severity: Severity::Warning,
         hint: "stop it",
-        advice: "stop and disable its service, and take its addresses out of the clients' lists",
+        advice: "stop and disable its service, and take its addresses out of the clients' lists; after a recovery, export its jobs with `raftdeck recover NODE --merge --to FILE` before you empty its directory",
     },
     Description {
         kind: Kind::BackupOverdue,

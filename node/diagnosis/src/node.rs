@@ -47,6 +47,8 @@ pub struct NodeSample {
     /// The handlers that cannot run here, each with the reason.
     pub unavailable_handlers: BTreeMap<String, String>,
     pub is_removed: bool,
+    /// One of its replicas is from before a recovery.
+    pub is_superseded: bool,
     pub has_faults: bool,
 }
 
@@ -64,7 +66,11 @@ impl NodeSample {
 
     pub fn problems(&self) -> Vec<Problem> {
         if self.is_removed {
-            return vec![Kind::Removed.problem(self.node, "was removed from the cluster, and has stopped serving")];
+            let mut detail = "was removed from the cluster, and has stopped serving".to_owned();
+            if self.is_superseded {
+                detail += "; it is from before a recovery, and may have jobs that the cluster lacks";
+            }
+            return vec![Kind::Removed.problem(self.node, detail)];
         }
         let rules = [
             crashing,

@@ -30,6 +30,8 @@ pub struct ReplicaSample {
     pub is_out_of_touch: bool,
     pub is_resyncing: bool,
     pub is_second_copy: bool,
+    /// The group was recovered without it.
+    pub is_superseded: bool,
     pub is_corrupt: bool,
     pub corrupt_records: usize,
     /// The size of a snapshot that it needs, and has no disk space for.
@@ -159,6 +161,9 @@ fn held(sample: &ReplicaSample) -> Option<Problem> {
 fn lost_data(sample: &ReplicaSample) -> Option<Problem> {
     if sample.is_second_copy {
         return Some(Kind::SecondCopy.problem(sample.node, "halted: it has a second copy of its group"));
+    }
+    if sample.is_superseded {
+        return Some(Kind::Resyncing.problem(sample.node, "is from before a recovery, and waits for a snapshot"));
     }
     sample.is_resyncing.then(|| Kind::Resyncing.problem(sample.node, "has lost data, and is being resynced"))
 }

@@ -238,7 +238,7 @@ impl Node {
         self.output.send_now.push(envelope);
     }
 
-    fn envelope(&mut self, to: NodeId, term: Term, body: Body) -> Envelope {
+    pub(crate) fn envelope(&mut self, to: NodeId, term: Term, body: Body) -> Envelope {
         self.messages_sent += 1;
         let (from, storage) = (self.config.id, self.config.storage);
         Envelope { id: self.messages_sent, from, storage, to, origin: self.origin, term, body }

@@ -9,14 +9,16 @@
 //! Invariants:
 //! - replicas of one generation with different origins take nothing from each other. One halts and keeps its data: the
 //!   second founding, or the earlier of two recoveries, which the operator has taken for lost;
-//! - a replica that knows of a later generation neither leads nor campaigns, and follows only a leader of that generation.
+//! - a replica that knows of a later generation neither leads nor campaigns, and follows only a leader of that generation;
+//! - it tells every replica that connects, or that sends a request from an earlier generation, whether or not that is a member. Otherwise
+//!   nodes that were taken for lost could return, elect a leader among themselves, and run every job again.
 
 #[cfg(test)]
 mod tests;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Body, Cause, Envelope, Index, Membership, MessageRefusal, NodeId, Raft, node::Node};
+use crate::{Body, Cause, Envelope, Index, Membership, MessageRefusal, NodeId, Raft, ReadRound, Term, node::Node};
 
 /// The bits of an id that hold the node.
 const NODE_BITS: u32 = 20;
@@ -77,6 +79,30 @@ impl Raft {
         }
     }
 
+    /// Whether this replica knows of a recovery of its group.
+    #[must_use]
+    pub fn was_recovered(&self) -> bool {
+        self.node.newest_generation > 0
+    }
+
+    /// Tells a peer that the group was recovered, if it was. The message is an answer, so a peer that knows this already ignores it.
+    pub fn tell_generation(&mut self, peer: NodeId) {
+        if !self.was_recovered() || self.is_second_copy() {
+            return;
+        }
+        let node = &mut self.node;
+        if node.origin.generation == node.newest_generation {
+            // The peer stores the higher term, and so stays halted after a restart.
+            node.reply_to_heartbeat(peer, ReadRound(0));
+        } else {
+            // This replica has only heard of the generation, so it has no term to pass on.
+            let origin = Origin { generation: node.newest_generation, id: 0 };
+            let body = Body::HeartbeatReply { read: ReadRound(0), damaged: false, state: None };
+            let envelope = node.envelope(peer, Term(0), body);
+            node.output.send_now.push(Envelope { origin, ..envelope });
+        }
+    }
+
     /// Whether this replica has entries that a later generation of the group replaces. One without its state cannot tell.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
@@ -117,6 +143,10 @@ impl Raft {
             return false;
         }
         self.learn_generation(said.generation);
-        !self.node.is_second_copy && (is_answer || said.generation == self.node.newest_generation)
+        if !is_answer && said.generation < self.node.newest_generation {
+            self.tell_generation(envelope.from);
+            return false;
+        }
+        !self.node.is_second_copy
     }
 }

@@ -133,6 +133,16 @@ fn seeds_remove_members_while_nodes_are_down_and_files_differ() {
 }
 
 #[test]
+fn seeds_bring_a_lost_majority_back_after_its_removal() {
+    let options = SwarmOptions { seconds: 1, nodes: Some(3), groups: 1, only: None, transcript: false };
+    for seed in [7, 15, 23] {
+        let outcome = run_seed(seed, &options);
+        assert_eq!(outcome.violation, None, "raftdeck sim --nodes 3 --seed {seed} --seconds 1");
+        assert!(outcome.counts.reached.contains_key("removed-majority-returned"), "{:?}", outcome.counts);
+    }
+}
+
+#[test]
 fn a_learner_that_has_just_died_gets_no_vote_that_the_quorum_would_need() {
     let leader = NodeId(1);
     let learner = NodeId(2);

@@ -23,6 +23,10 @@ use crate::{
     net::transport::Outbox,
 };
 
+/// A halted replica may be the only one with some acknowledged jobs.
+const EXPORT_FIRST: &str =
+    "stop it, and export its jobs with `raftdeck recover NODE --merge --to FILE` before you empty its directory";
+
 #[derive(Debug)]
 pub(crate) struct Publisher {
     setup: Arc<Setup>,
@@ -46,6 +50,7 @@ struct Known {
     /// Index and term of the membership that the outbox has.
     membership: Option<(Index, Option<Term>)>,
     is_second_copy: bool,
+    is_superseded: bool,
 }
 
 impl Publisher {
@@ -80,6 +85,7 @@ impl Publisher {
             term: raft.term().0,
             in_touch: raft.in_touch(),
             is_resyncing: is_resyncing(raft) || scheduler.health().is_held_up,
+            is_superseded: raft.is_superseded(),
             is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
             is_set_back,
@@ -140,12 +146,16 @@ impl Publisher {
     fn log_changes(&mut self, replica: &Replica) {
         let raft = replica.raft();
         if raft.is_second_copy() && !std::mem::replace(&mut self.known.is_second_copy, true) {
-            error!(
-                "this replica is a second copy of its group: it keeps its data and halts; give this node an empty directory"
-            );
+            error!("this replica is a second copy of its group: it keeps its data and halts; {EXPORT_FIRST}");
             if replica.group() == GroupId::FIRST {
                 self.setup.standing.send_replace(Standing::of(replica));
             }
+        }
+        let was_superseded = std::mem::replace(&mut self.known.is_superseded, raft.is_superseded());
+        if raft.is_superseded() && !was_superseded {
+            warn!(
+                "this replica is from before a recovery, and has stopped serving; if its node was removed, {EXPORT_FIRST}"
+            );
         }
         let ahead_ms = replica.clock_off_by_ms();
         if std::mem::replace(&mut self.known.off_by_ms, ahead_ms) != ahead_ms {

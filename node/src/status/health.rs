@@ -21,7 +21,7 @@ pub(crate) fn readiness(context: &NodeContext) -> Result<(), String> {
     if context.is_stopping.load(Ordering::Relaxed) {
         return Err("the node is stopping".into());
     }
-    if replica_state.leader.is_none() {
+    if replica_state.leader.is_none() && !replica_state.is_superseded {
         return Err("no leader is known".into());
     }
     of_replica(&replica_state)?;
@@ -36,7 +36,9 @@ pub(crate) fn readiness(context: &NodeContext) -> Result<(), String> {
 }
 
 fn of_replica(state: &ReplicaState) -> Result<(), &'static str> {
-    if !state.in_touch {
+    if state.is_superseded {
+        Err("the replica is from before a recovery")
+    } else if !state.in_touch {
         Err("there is no contact with the leader, or with a majority")
     } else if state.is_resyncing {
         Err("the replica is resyncing, and does not count toward the quorum yet")

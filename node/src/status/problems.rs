@@ -178,6 +178,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         reload_error: context.reloader.error(),
         unavailable_handlers: context.unavailable_handlers.borrow().clone(),
         is_removed: *context.is_removed.borrow(),
+        is_superseded: source.groups.iter().any(|group| group.handle.replica_state().borrow().is_superseded),
         has_faults: !context.faults.active().is_empty(),
     })
 }
@@ -263,6 +264,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         commit: raft.commit().0,
         is_out_of_touch: !raft.in_touch() && raft.membership().contains(context.node),
         is_resyncing: !raft.is_whole(),
+        is_superseded: raft.is_superseded(),
         is_second_copy: raft.is_second_copy(),
         is_corrupt: health.is_corrupt,
         corrupt_records: health.corrupt_records,

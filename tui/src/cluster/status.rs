@@ -306,7 +306,9 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
 fn conflicting_replica(view: &View) -> Option<String> {
     if let Some(status) = view.statuses().find(|status| status.second_copy) {
         let name = view.name_of(status.node);
-        return Some(format!("{name} has a second copy of the cluster, and has halted: give it an empty directory"));
+        return Some(format!(
+            "{name} has a second copy of the cluster, and has halted: export its jobs, and give it an empty directory"
+        ));
     }
     if let Some(peer) = view.statuses().flat_map(|status| &status.peers).find(|peer| peer.differs_at > 0) {
         let node = view.name_of(peer.node);

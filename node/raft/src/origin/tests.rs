@@ -8,9 +8,13 @@ fn leader(generation: u32, bootstrapped_ms: u64) -> Raft {
     raft
 }
 
-/// Node 2 leads a later term. Returns whether it gets an answer.
+/// Node 2 leads a later term. Returns whether it is followed.
 fn hear_leader(raft: &mut Raft, origin: Origin) -> bool {
-    let body = Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
+    receive(raft, origin, Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None });
+    raft.leader() == Some(NodeId(2))
+}
+
+fn receive(raft: &mut Raft, origin: Origin, body: Body) {
     raft.receive(Envelope {
         id: 1,
         from: NodeId(2),
@@ -20,8 +24,14 @@ fn hear_leader(raft: &mut Raft, origin: Origin) -> bool {
         term: Term(9),
         body,
     });
-    let output = raft.take_output();
-    output.send_now.iter().chain(&output.send_durable).any(|sent| matches!(sent.body, Body::HeartbeatReply { .. }))
+}
+
+/// Passes all that one replica sends to another. Both have the id 1, so the sender appears as node 2.
+fn deliver(from: &mut Raft, to: &mut Raft) {
+    let output = from.take_output();
+    for sent in output.send_now.into_iter().chain(output.send_durable) {
+        to.receive(Envelope { from: NodeId(2), to: to.id(), ..sent });
+    }
 }
 
 fn campaigns(raft: &mut Raft) -> bool {
@@ -65,6 +75,24 @@ fn only_the_newest_generation_is_followed() {
     let mut raft = leader(1, 300);
     assert!(!hear_leader(&mut raft, own) && !hear_leader(&mut raft, Origin::default()));
     assert_eq!(raft.role(), RoleKind::Leader);
+}
+
+#[test]
+fn a_request_from_before_a_recovery_gets_an_answer_that_halts_its_sender() {
+    let vote = Body::RequestVote { pre: true, transfer: false, last: (Index(1), Term(1)) };
+    let heartbeat = Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
+    for request in [vote, heartbeat] {
+        let recovered = leader(1, 300);
+        let mut informed = leader(0, 100);
+        informed.learn_generation(1);
+        for mut receiver in [recovered, informed] {
+            let mut lost = leader(0, 100);
+            let _ = receiver.take_output();
+            receive(&mut receiver, lost.origin(), request.clone());
+            deliver(&mut receiver, &mut lost);
+            assert!(lost.is_superseded() && !campaigns(&mut lost), "{request:?}");
+        }
+    }
 }
 
 #[test]

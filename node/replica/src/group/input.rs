@@ -33,6 +33,8 @@ pub enum Input {
     Wait(Ticket, Call, u64),
     /// This write of the log, and all before it, is durable.
     Persisted(WriteSeq),
+    /// This peer has connected to a replica that knows of a recovery.
+    Connected(NodeId),
     /// Messages on their way to this peer are lost.
     LinkLost(NodeId),
     /// As [`Input::LinkLost`], and the peer's host reports that the peer's process has ended.

@@ -292,6 +292,7 @@ impl Replica {
                     self.durable = self.durable.max(seq);
                     self.raft.persisted(seq);
                 }
+                Input::Connected(peer) => self.raft.tell_generation(peer),
                 Input::LinkLost(peer) => self.raft.link_lost(peer),
                 Input::PeerGone(peer) => {
                     self.log_time.forget(|node| node == peer);

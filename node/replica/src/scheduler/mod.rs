@@ -256,6 +256,10 @@ impl Scheduler {
     /// A peer has connected. `state_bytes` is its memory for jobs and keys; 0 if it does not say.
     pub fn hello(&mut self, peer: NodeId, format: LogFormat, state_bytes: u64) {
         self.cx.replica.peer_reads(peer, format);
+        // A node from before a recovery must learn of it before its first election timeout.
+        if self.cx.raft().was_recovered() {
+            self.cx.inputs.push(Input::Connected(peer));
+        }
         self.sending.has_answered(peer);
         if state_bytes > 0 {
             self.set_node_memory(peer, state_bytes);

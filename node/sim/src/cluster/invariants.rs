@@ -9,7 +9,7 @@ use std::{
 };
 
 use raftdeck_raft::{
-    Body, Cause, Config, Entry, EntryKind, Envelope, Index, LogStart, Membership, NodeId, Observation, Observed,
+    Body, Cause, Config, Entry, EntryKind, Envelope, Index, LogStart, Membership, NodeId, Observation, Observed, Raft,
     RoleKind, StorageId, Term,
 };
 use raftdeck_replica::group::{Replica, Ticket};
@@ -36,8 +36,9 @@ pub(crate) struct Checks {
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
     damaged: BTreeSet<NodeId>,
-    /// Nodes that have learned of a later generation since their last start without damage. They store that as damage.
-    superseded: BTreeSet<NodeId>,
+    /// Nodes that have learned of a later generation. They store that as damage until they have its snapshot. From then on, the value
+    /// is the end of their log at that moment: once a later entry is durable, their disk must show no damage.
+    superseded: BTreeMap<NodeId, Option<Index>>,
     /// The nodes that granted a pre-vote to a candidate in a term.
     pre_votes: BTreeMap<(NodeId, Term), BTreeSet<NodeId>>,
     /// The nodes that a leader asked to campaign, with the leader's term.
@@ -74,7 +75,7 @@ impl Checks {
         *seen = Seen { term, commit: Index(0), now_ms: 0, compared: None, led: None, shown: (storage, shown) };
         if !replica.raft().is_damaged() {
             self.superseded.remove(&node);
-        } else if !self.damaged.contains(&node) && !self.superseded.contains(&node) {
+        } else if !self.damaged.contains(&node) && !self.superseded.contains_key(&node) {
             return Err(Violation::DamagedWithoutCause { node });
         }
         // A damaged disk may have lost the vote. Then the node knows of the damage, and does not vote.
@@ -135,12 +136,22 @@ impl Checks {
         if one == voted_for { Ok(()) } else { Err(Violation::VotedTwice { node, term, one, other: voted_for }) }
     }
 
+    fn follow_superseded(&mut self, node: NodeId, raft: &Raft) {
+        if raft.is_superseded() {
+            self.superseded.insert(node, None);
+        } else if raft.origin().generation > 0
+            && raft.is_whole()
+            && let Some(installed_at) = self.superseded.get_mut(&node)
+            && raft.log().durable() > *installed_at.get_or_insert(raft.log().last().0)
+        {
+            self.superseded.remove(&node);
+        }
+    }
+
     /// Checks a node after an event.
     pub(crate) fn look(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let raft = replica.raft();
-        if raft.is_superseded() {
-            self.superseded.insert(node);
-        }
+        self.follow_superseded(node, raft);
         let (last, last_term) = raft.log().last();
         let seen = self.seen.entry(node).or_default();
         let now_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().now_ms() };

@@ -48,7 +48,7 @@ const ENDURANCE_EVERY: u64 = 4;
 /// With several groups, one seed in so many continues with requests that span them.
 const REQUESTS_EVERY: u64 = 4;
 
-/// With one group, one seed in this many continues with unforced removals.
+/// With one group, one seed in this many continues with unforced removals, and another with a recovery after which the lost nodes return.
 const REMOVALS_EVERY: u64 = 8;
 
 /// Runs one seed. A failed assertion of the simulated code is a violation like any other.
@@ -63,6 +63,9 @@ pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
     }
     if outcome.violation.is_none() && options.groups == 1 && seed % REMOVALS_EVERY == 3 {
         groups::requests::removals::run(options, &mut outcome);
+    }
+    if outcome.violation.is_none() && options.groups == 1 && seed % REMOVALS_EVERY == 7 {
+        groups::requests::removals::returns::run(options, &mut outcome);
     }
     outcome
 }

@@ -6,6 +6,8 @@
 //! - a dry run has the verdict of the real change;
 //! - no change of members changes a setting, also after elections and restarts; an edit of the files still does.
 
+pub(crate) mod returns;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
