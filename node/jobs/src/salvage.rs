@@ -11,6 +11,8 @@ use crate::{
     state::{Jobs, withdrawn::FinishedNumbers},
 };
 
+const LOST_STATE: &str = "its state was corrupt; check its last job, and resume it";
+
 /// The unfinished jobs that are left, counted by queue and by batch.
 #[derive(Clone, Debug, Default)]
 pub struct Census {
@@ -44,7 +46,7 @@ impl Jobs {
         self.counts.set_live(&census.queues)
     }
 
-    /// Lets all that waits for a lost job see a cancellation, and drops schedules of which a part is lost. After [`Jobs::complete`].
+    /// Lets all that waits for a lost job see a cancellation, and keeps each schedule whose definition is left. After [`Jobs::complete`].
     pub fn forget_lost(&mut self, census: &Census) {
         self.batches.set_live(&census.batches);
         let awaited: BTreeSet<Condition> =
@@ -68,8 +70,12 @@ impl Jobs {
 
         let defined = self.schedules.table.iter().map(|(name, _)| name.clone()).collect_set();
         let running = self.schedules.states.iter().map(|(name, _)| name.clone()).collect_set();
-        for name in defined.symmetric_difference(&running) {
+        for name in running.difference(&defined) {
             self.schedules.remove(name);
+        }
+        // Without its state, a schedule might have been paused, or might overlap its last job. The operator decides.
+        for name in defined.difference(&running) {
+            self.schedules.add_paused_state(name, LOST_STATE);
         }
     }
 

@@ -174,7 +174,8 @@ fn rewrite(home: &Home, node: &mut Opened) {
     let files = GroupFiles { files: &directory as &dyn Files, group: GroupId::FIRST };
     let disk = GroupDisk { group: GroupId::FIRST, files, store: &node.state_store, chunk_bytes: 1 << 20 };
     let live = node.machine.service().jobs.live().map(|job| (job.id, job.digest())).collect();
-    let done = disk.run_state(&mut node.state, StateTask::Rewrite { bytes_max: u64::MAX, live });
+    let done =
+        disk.run_state(&mut node.state, StateTask::Rewrite { bytes_max: u64::MAX, live, accepts_read_errors: true });
     assert!(matches!(done, Ok(StateDone::Rewritten)), "{done:?}");
 }
 

@@ -220,3 +220,39 @@ fn a_bad_byte_in_the_write_ahead_log_costs_no_later_job() {
         assert!(jobs == original && losses.is_empty(), "{losses:?}");
     }
 }
+
+/// Zeroes each of some blocks of a write-ahead log in turn, the first one included, and returns the fewest jobs that a salvage saved.
+fn fewest_jobs_after_a_zeroed_block(intact: &Home, wal: &str) -> usize {
+    let blocks = fs::metadata(intact.data().join(wal)).unwrap().len() / 4096;
+    let saved_jobs = [0, blocks / 4, blocks / 2].map(|block| {
+        let copy = intact.copy_to(Home::in_memory());
+        let file = fs::File::options().write(true).open(copy.data().join(wal)).unwrap();
+        file.write_all_at(&[0; 4096], block * 4096).unwrap();
+        salvage(&[&copy]).unwrap().0.len()
+    });
+    saved_jobs.into_iter().min().unwrap()
+}
+
+#[test]
+fn a_zeroed_block_of_the_write_ahead_log_of_the_state_costs_no_later_job() {
+    let intact = Home::in_memory();
+    let mut node = intact.open();
+    node.state.execute_batch("pragma wal_checkpoint(truncate); pragma wal_autocheckpoint = 0").unwrap();
+    for _ in 1..=JOBS {
+        apply(&mut node, Op::Submit(Submit::of(vec![NewJob::default()])));
+    }
+    assert_eq!(fewest_jobs_after_a_zeroed_block(&intact, "state.db-wal") as u64, JOBS);
+}
+
+#[test]
+fn a_zeroed_block_of_the_write_ahead_log_of_the_log_costs_no_later_job() {
+    let intact = Home::in_memory();
+    let mut node = intact.open();
+    node.log.execute_batch("pragma wal_checkpoint(truncate); pragma wal_autocheckpoint = 0").unwrap();
+    for index in 1..=JOBS {
+        let command = Command::of(index, Op::Submit(Submit::of(vec![NewJob::default()])), None);
+        let entry = Entry { index: Index(index), term: Term(3), kind: EntryKind::Command(command.encode()) };
+        append(&mut node, &[write(3, vec![entry], index)]);
+    }
+    assert_eq!(fewest_jobs_after_a_zeroed_block(&intact, "log.db-wal") as u64, JOBS);
+}

@@ -6,7 +6,7 @@
 //! Several groups are copied one after the other, each as of its own index.
 //!
 //! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
-//! a replica is left out. If that log has no healthy replica, corrupt jobs are left out. The file records all this, so that
+//! a replica is left out. If no replica is intact, with or without a quorum, corrupt jobs are left out. The file records all this, so that
 //! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
 
 mod room;
@@ -205,11 +205,12 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
             BackupSource::Quorum | BackupSource::Etcd => {}
             BackupSource::Replica => {
                 let mut gap = json!({ "group": id, "left_out": false, "node": node, "index": index });
+                let losses = losses_of(header);
+                let how = if losses.is_empty() { "without a quorum" } else { "from a corrupt replica" };
                 lines += &format!(
-                    "\n{group} was copied without a quorum: the backup has the log of {node} up to index {index}; \
+                    "\n{group} was copied {how}: the backup has the log of {node} up to index {index}; \
                      what only other replicas have is missing"
                 );
-                let losses = losses_of(header);
                 if !losses.is_empty() {
                     gap["corrupt_jobs"] = json!(header.corrupt_jobs);
                     gap["corrupt_ids"] = json!(header.corrupt_ids);
@@ -313,7 +314,7 @@ struct Source {
     request: BackupRequest,
 }
 
-/// Appends one group. Asks one node after the other until one has sent everything. Returns false if none has a sound replica.
+/// Appends one group. Returns false if no node has a replica that can be read.
 async fn copy(
     target: &Target,
     quorum_timeout: Duration,
@@ -321,28 +322,78 @@ async fn copy(
     place: &str,
     room: &Room,
 ) -> Result<bool, Failure> {
-    let sources = match target.client_of_caller()?.members(quorum_timeout).await {
+    let mut failures = Vec::new();
+    match target.client_of_caller()?.members(quorum_timeout).await {
         Ok(members) => {
             let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
             let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
-            in_order(&members).into_iter().map(source).collect()
+            let sources = Vec::from_iter(in_order(&members).into_iter().map(source));
+            if try_sources(target, &sources, file, place, room, &mut failures).await? {
+                return Ok(true);
+            }
+            // A node that is only busy may make a complete copy later, so that is no reason for an incomplete one.
+            let is_down = |failure: &SourceFailure| failure.code == Some(Code::Unavailable);
+            let is_all_corrupt = failures.iter().all(|failure| failure.is_corrupt() || is_down(failure));
+            let Some(corrupt) = failures.iter().find(|failure| is_all_corrupt && failure.is_corrupt()) else {
+                return Err(no_node_can(&failures));
+            };
+            target.caller.tell(&format!("no replica is intact, so this copy does without a quorum; {}", corrupt.text));
+            failures.clear();
         }
         Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
             return Err(message.into());
         }
-        Err(_) => replicas(&View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?),
-    };
+        Err(_) => {}
+    }
+    let sources = replicas(&View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?);
+    if try_sources(target, &sources, file, place, room, &mut failures).await? {
+        return Ok(true);
+    }
+    if !failures.iter().all(SourceFailure::is_corrupt) {
+        return Err(no_node_can(&failures));
+    }
+    failures.iter().for_each(|failure| target.caller.tell(&failure.text));
+    Ok(false)
+}
+
+/// Why a node has sent no copy.
+#[derive(PartialEq)]
+struct SourceFailure {
+    node: String,
+    code: Option<Code>,
+    text: String,
+}
+
+impl SourceFailure {
+    fn is_corrupt(&self) -> bool {
+        self.code == Some(Code::DataLoss)
+    }
+}
+
+fn no_node_can(failures: &[SourceFailure]) -> Failure {
+    let texts = Vec::from_iter(failures.iter().map(|failure| failure.text.as_str()));
+    format!("no node can make a backup: {}", texts.join("; ")).into()
+}
+
+/// Asks one source after the other, and returns whether one has sent everything.
+async fn try_sources(
+    target: &Target,
+    sources: &[Source],
+    file: &mut File,
+    place: &str,
+    room: &Room,
+    failures: &mut Vec<SourceFailure>,
+) -> Result<bool, Failure> {
     let start = file.stream_position()?;
-    let mut whys: Vec<(&String, String)> = Vec::new();
-    let mut is_lost = true;
-    let mut corrupt = Vec::new();
-    for source in &sources {
-        if source.request.without_corrupt_jobs && !corrupt.contains(&&source.name) {
+    for source in sources {
+        let is_corrupt = failures.iter().any(|failure| failure.node == source.name && failure.is_corrupt());
+        if source.request.without_corrupt_jobs && !is_corrupt {
             continue;
         }
         let Err(why) = copy_from(target, source, file, room).await else {
             if source.request.with_log {
-                whys.iter().filter(|(node, _)| **node != source.name).for_each(|(_, why)| target.caller.tell(why));
+                let of_others = failures.iter().filter(|failure| failure.node != source.name);
+                of_others.for_each(|failure| target.caller.tell(&failure.text));
             }
             return Ok(true);
         };
@@ -352,20 +403,12 @@ async fn copy(
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
         let status = why.downcast_ref::<Status>();
-        let is_corrupt = status.is_some_and(|status| status.code() == Code::DataLoss);
-        is_lost &= source.request.with_log && is_corrupt;
-        corrupt.extend(is_corrupt.then_some(&source.name));
-        let why = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
-        let failure = (&source.name, why);
-        if !whys.contains(&failure) {
-            whys.push(failure);
+        let text = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
+        let failure = SourceFailure { node: source.name.clone(), code: status.map(Status::code), text };
+        if !failures.contains(&failure) {
+            failures.push(failure);
         }
     }
-    if !is_lost {
-        let whys: Vec<String> = whys.into_iter().map(|(_, why)| why).collect();
-        return Err(format!("no node can make a backup: {}", whys.join("; ")).into());
-    }
-    whys.iter().for_each(|(_, why)| target.caller.tell(why));
     Ok(false)
 }
 

@@ -44,5 +44,8 @@ pub(super) fn loss_lines(losses: &Losses, ids_max: usize) -> Vec<String> {
         let tables = Vec::from_iter(losses.tables.iter().map(|table| plain(table))).join(", ");
         lines.push(format!("corrupt tables, whose rows may be missing or outdated: {tables}"));
     }
+    if losses.tables.contains("schedule_states") {
+        lines.push("schedules that have lost their state are paused; `raftdeck schedule list` shows them".to_owned());
+    }
     lines
 }

@@ -299,6 +299,25 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     assert!(cluster.run("recover n1 --set-aside").contains("group 1: up to index"));
 }
 
+#[tokio::test]
+async fn a_single_node_with_a_corrupt_payload_is_backed_up_without_that_job() {
+    let cluster = Cluster::start(1, "");
+    for letter in ["a", "b", "c"] {
+        cluster.run(&format!("submit echo {} --delay 1h", letter.repeat(600)));
+    }
+    let last = cluster.wait_for_leader().await.last;
+    cluster.node_until(1, "its state database", |status| status.remembered >= last).await;
+    compact(&cluster, 1, last).await;
+    cluster.run("down");
+    corrupt(&cluster, "n1", 2);
+    cluster.up();
+
+    let file = cluster.path("backup").display().to_string();
+    assert_eq!(cluster.call(&["backup", &file, "--require-complete"]).code, 1);
+    let output = cluster.run(&format!("backup {file}"));
+    assert!(output.contains(": 2 jobs ") && output.contains("corrupt and left out: job 2;"), "{output}");
+}
+
 /// Five stopped nodes with equal logs, and the payload of their only job.
 async fn equal_replicas() -> (Cluster, String) {
     // Scrubbing would repair the corrupt job from an equal replica, sometimes before the recovery sees it.

@@ -221,10 +221,12 @@ async fn corruption_is_reported_with_the_file_of_its_group() {
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes))", []), Ok(1));
     drop(state);
     cluster.up();
-    for arguments in [["job", &job.to_string()], ["backup", &cluster.path("backup").display().to_string()]] {
-        let output = cluster.call(&arguments);
-        assert!(output.code == 1 && output.err.contains("damaged: g2.state.db: the payload of job"), "{output:?}");
-    }
+    let output = cluster.call(&["job", &job.to_string()]);
+    assert!(output.code == 1 && output.err.contains("damaged: g2.state.db: the payload of job"), "{output:?}");
+    let output = cluster.call(&["backup", &cluster.path("backup").display().to_string()]);
+    assert!(output.err.contains("damaged: g2.state.db: the payload of job"), "{output:?}");
+    // The log still has the payload.
+    assert!(output.code == 0 && output.out.contains(": 1 jobs of 2 groups"), "{output:?}");
 }
 
 #[tokio::test]

@@ -280,6 +280,13 @@ impl Schedules {
         self.plan(name, now_ms);
     }
 
+    /// Gives a schedule whose state is lost a new one. Its history stays.
+    pub(crate) fn add_paused_state(&mut self, name: &Name, note: &str) {
+        let fires = self.fires_of(name).count() as u32;
+        self.states
+            .insert(name.clone(), ScheduleState { paused: Some(note.to_owned()), fires, ..ScheduleState::new() });
+    }
+
     pub(crate) fn pause(&mut self, name: &Name, note: Option<String>, now_ms: u64) {
         if let Some(state) = self.states.get_mut(name) {
             state.paused = note;

@@ -20,9 +20,15 @@ const ASK_EVERY: u64 = 2;
 /// snapshot, or it has not used the grant.
 const COUNTS_AS_LOST: u64 = 4 * ASK_EVERY;
 
-/// A node waits for consent for so many election timeouts before it rewrites its database, and pauses so long before it tries again.
+/// How long a node waits for consent before it rewrites its database, in election timeouts.
 const REWRITE_AFTER: u64 = 4 * ASK_EVERY;
-const REWRITE_EVERY_MS: u64 = 600_000;
+
+/// The maximum pause between two attempts to rewrite. The pause grows with the age of the corruption, so that a node notices soon
+/// when a transient read error has ended.
+const REWRITE_PAUSE_MS_MAX: u64 = 600_000;
+
+/// How long a read error must last before a rewrite gives up the rows that cannot be read.
+const READ_ERROR_TIMEOUT_MS: u64 = 120_000;
 
 /// The side of the follower.
 #[derive(Debug, Default)]
@@ -35,7 +41,7 @@ pub(super) struct Resync {
     /// The term of the leader that has granted the last request.
     granted_in: Option<Term>,
     rewrite_at_ms: Option<u64>,
-    has_tried_rewrite: bool,
+    first_rewrite_ms: Option<u64>,
 }
 
 impl Resync {
@@ -72,20 +78,26 @@ impl Resync {
         if cx.now_ms < *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER * cx.election_ms()) {
             return None;
         }
-        // To list all jobs takes long, so only a second attempt does.
         let mut live = Vec::new();
-        if self.has_tried_rewrite && cx.replica.is_state_usable() {
-            live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
+        let age_ms = cx.now_ms - self.first_rewrite_ms.unwrap_or(cx.now_ms);
+        if self.first_rewrite_ms.is_none() {
+            self.first_rewrite_ms = Some(cx.now_ms);
+        } else {
+            // To list all jobs takes long, so the first attempt does not.
+            if cx.replica.is_state_usable() {
+                live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
+            }
+            let pause_ms = (age_ms / 2).max(REWRITE_AFTER * cx.election_ms()).min(REWRITE_PAUSE_MS_MAX);
+            self.rewrite_at_ms = Some(cx.now_ms + pause_ms);
         }
-        if std::mem::replace(&mut self.has_tried_rewrite, true) {
-            self.rewrite_at_ms = Some(cx.now_ms + REWRITE_EVERY_MS);
-        }
-        Some(StateTask::Rewrite { bytes_max: cx.spare_disk_bytes(), live })
+        let accepts_read_errors = age_ms >= READ_ERROR_TIMEOUT_MS;
+        Some(StateTask::Rewrite { bytes_max: cx.spare_disk_bytes(), live, accepts_read_errors })
     }
 
     pub(super) fn rewritten(&mut self) {
         info!("rewrote the corrupt state database; records that it has lost are repaired from the peers");
         self.corruption = None;
+        self.first_rewrite_ms = None;
     }
 
     pub(super) fn granted(&mut self, term: Term, asked_ms: u64) {

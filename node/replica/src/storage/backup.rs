@@ -95,6 +95,7 @@ pub fn begin_salvage(
     let mut salvage = Salvage::new(group, BACKUP);
     salvage.logs = logs;
     salvage.add_state((files, STATE), files, between)?;
+    salvage.add_state_past_bad_frame((files, STATE), files, between)?;
     Ok(salvage)
 }
 

@@ -1,6 +1,6 @@
 //! Keeps a file that a node gives up as `NAME.damaged`, the newest of each name. [`super::salvage`] reads them.
 
-use super::{directory::Files, error::StorageError};
+use super::{directory::Files, error::StorageError, read_errors::read_or_zeros};
 
 /// Bytes that are copied at a time.
 const COPIED_BYTES: usize = 1 << 20;
@@ -39,7 +39,7 @@ pub(super) fn exists(files: &dyn Files, name: &str) -> Result<bool, StorageError
     files.size(name).map(|size| size.is_some()).map_err(StorageError::io("data directory"))
 }
 
-/// Copies a database, if it exists, with its write-ahead log. Durable when it returns.
+/// Copies a database, if it exists, with its write-ahead log. Unreadable blocks become zeros. Durable when it returns.
 pub(super) fn copy(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
     remove(to, copy)?;
     copy_file(from, name, (to, copy))?;
@@ -50,7 +50,7 @@ fn copy_file(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Re
     let io = StorageError::io("a file that was set aside");
     let bytes = from.size(name).map_err(&io)?.unwrap_or(0);
     for at in (0..bytes).step_by(COPIED_BYTES) {
-        from.read_at(name, at, COPIED_BYTES).and_then(|bytes| to.write_at(copy, at, &bytes)).map_err(&io)?;
+        read_or_zeros(from, name, at, COPIED_BYTES).and_then(|bytes| to.write_at(copy, at, &bytes)).map_err(&io)?;
     }
     if bytes > 0 { to.sync(copy).map_err(io) } else { Ok(()) }
 }

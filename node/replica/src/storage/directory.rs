@@ -65,6 +65,9 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// The file cannot be read.
     fn read_at(&self, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>>;
 
+    /// Waits a moment before a failed read is tried again. A simulated disk need not.
+    fn pause(&self) {}
+
     /// Writes at an offset, and makes the file if it does not exist. Not durable until [`Files::sync`].
     ///
     /// # Errors
@@ -358,6 +361,10 @@ impl Files for Directory {
         }
         bytes.truncate(filled);
         Ok(bytes)
+    }
+
+    fn pause(&self) {
+        std::thread::sleep(std::time::Duration::from_secs(1));
     }
 
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {

@@ -53,6 +53,10 @@ impl<F: Deref<Target: Files> + Clone + Send + Sync + fmt::Debug> Files for Group
         self.files.read_at(&self.name(name), offset, bytes_max)
     }
 
+    fn pause(&self) {
+        self.files.pause();
+    }
+
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.files.write_at(&self.name(name), offset, bytes)
     }

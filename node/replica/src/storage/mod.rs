@@ -49,6 +49,7 @@ pub mod merge;
 mod opening;
 mod outlook;
 mod payloads;
+pub mod read_errors;
 mod record;
 pub mod recovery;
 pub mod repair;

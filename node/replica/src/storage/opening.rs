@@ -47,6 +47,7 @@ use super::{
     log_read::{Beginning, LogRead, Owner, read_after, read_logs, upgrade},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
+    read_errors::await_readable,
     recovery, snapshot,
     sqlite::prepare,
     state_store::{self, StateRead, StateStore},
@@ -177,7 +178,10 @@ fn open_files(
     let is_new = is_new(files)?;
     let mark = files.mark()?; // Locks the directory.
     write_again(files, groups)?;
-    let (log, reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
+    let (mut log, mut reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
+    if log.is_none() && await_readable(files, LOG)? {
+        (log, reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
+    }
     let (mark, reading) = Mark::open(mark, groups)?;
     let read = &reads[0];
     let known_id = files.storage_id().map_err(StorageError::io(ID_FILE))?;
@@ -399,7 +403,15 @@ pub(super) fn open_log(
     Ok((Some(conn), reads))
 }
 
+/// A read error looks like corruption, so a database that looks corrupt gets a second chance.
 fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
+    match read_state(files, group, id)? {
+        State::Corrupt(_) if await_readable(files, STATE)? => read_state(files, group, id),
+        state => Ok(state),
+    }
+}
+
+fn read_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
     let name = name_in(group, STATE);
     let mut conn = files.connect(STATE)?;
     match state_store::read(&mut conn) {

@@ -16,6 +16,7 @@ use tracing::warn;
 
 use super::{
     DatabaseSize, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
+    read_errors::unreadable_blocks,
     recovery::{self, Before, Recovered},
     repair::{self, Verdict},
     scrub::{self, Cursor, Scrubbed},
@@ -93,6 +94,8 @@ pub enum StateTask {
         bytes_max: u64,
         /// The ids and digests of the unfinished jobs, if their table may be broken.
         live: Vec<(JobId, u64)>,
+        /// Whether to give up the rows in unreadable blocks, instead of waiting for the disk to recover.
+        accepts_read_errors: bool,
     },
     Freeze,
     Thaw,
@@ -295,6 +298,10 @@ impl GroupDisk<'_> {
             }
             StateTask::Rewrite { bytes_max, .. } if self.size(STATE)? + 2 * self.wal_bytes()? > bytes_max => {
                 warn!("no disk space to rewrite the corrupt state database");
+                Ok(StateDone::Ended)
+            }
+            StateTask::Rewrite { accepts_read_errors: false, .. } if !unreadable_blocks(files, STATE)?.is_empty() => {
+                warn!("parts of the state database cannot be read; waiting for the disk before rewriting it");
                 Ok(StateDone::Ended)
             }
             StateTask::Rewrite { live, .. } => {

@@ -3,6 +3,7 @@
 //! The simulator decides when a write completes. A crash is the end of the process or a power failure, at random. If a
 //! write was in flight, any number of its operations may have happened before.
 
+pub(crate) mod bad_blocks;
 pub(crate) mod corruption;
 pub mod vfs;
 

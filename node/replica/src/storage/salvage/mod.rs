@@ -67,6 +67,8 @@ pub struct Salvage {
     /// The name of the result. The other files of the scratch directory are named after it.
     output: &'static str,
     states: Vec<Transcript>,
+    /// The last entry of the newest state, as SQLite would read it.
+    flushed: Index,
     pub(super) logs: Vec<Tail>,
     /// The clusters to which the logs belong.
     cluster_ids: BTreeSet<String>,
@@ -103,7 +105,7 @@ fn may_share_history(one: Origin, other: Origin) -> bool {
 
 impl Salvage {
     pub(super) fn new(group: GroupId, output: &'static str) -> Salvage {
-        Salvage { group, output, states: Vec::new(), logs: Vec::new(), cluster_ids: BTreeSet::new() }
+        Salvage { group, output, states: Vec::new(), flushed: Index(0), logs: Vec::new(), cluster_ids: BTreeSet::new() }
     }
 
     pub(super) fn of_directories(
@@ -132,7 +134,9 @@ impl Salvage {
         scratch: &dyn Files,
         between: &dyn Fn(),
     ) -> Result<(), StorageError> {
-        self.add_pages(&Pages::open(from, name)?, scratch, between)
+        self.add_pages(&Pages::open(from, name)?, scratch, between)?;
+        self.flushed = self.flushed.max(self.states.last().and_then(|state| state.applied).unwrap_or_default());
+        Ok(())
     }
 
     fn add_pages(&mut self, pages: &Pages<'_>, scratch: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
@@ -157,22 +161,32 @@ impl Salvage {
                 self.add_log(files, log, scratch).inspect_err(|_| drop(sweep(scratch, self.output)))?;
             }
         }
-        if self.lacks_flushed_state() {
-            for [state, _] in &names {
-                for files in directories {
-                    if let Some(pages) = Pages::past_bad_frame(files, state)? {
-                        self.add_pages(&pages, scratch, &|| ())?;
-                    }
-                }
+        for [state, _] in &names {
+            for files in directories {
+                self.add_state_past_bad_frame((files, state), scratch, &|| ())?;
             }
+        }
+        Ok(())
+    }
+
+    /// Adds a state database once more, with what follows a corrupt frame of its write-ahead log, if no log can replace those writes.
+    pub(super) fn add_state_past_bad_frame(
+        &mut self,
+        (from, name): (&dyn Files, &str),
+        scratch: &dyn Files,
+        between: &dyn Fn(),
+    ) -> Result<(), StorageError> {
+        if self.lacks_flushed_state()
+            && let Some(pages) = Pages::past_bad_frame(from, name)?
+        {
+            self.add_pages(&pages, scratch, between)?;
         }
         Ok(())
     }
 
     /// A log is compacted only as far as its state was flushed. So no torn write explains a state that is behind the log's start.
     fn lacks_flushed_state(&self) -> bool {
-        let newest = self.states.iter().filter_map(|state| state.applied).max().unwrap_or_default();
-        self.logs.iter().any(|log| log.start.index > newest)
+        self.logs.iter().any(|log| log.start.index > self.flushed)
     }
 
     fn add_log(
@@ -186,15 +200,27 @@ impl Salvage {
         }
         let draft = draft_of(self.output);
         copy(directory.files, name, (scratch, &draft))?;
+        self.add_draft_of_log(directory.group, name, scratch)?;
+        // Each entry has its own checksum, so those after a corrupt frame of the write-ahead log can be trusted.
+        if let Some(pages) = Pages::past_bad_frame(directory.files, name)? {
+            pages.write_to(scratch, &draft)?;
+            self.add_draft_of_log(directory.group, name, scratch)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the copy of the log with this name, and removes that copy.
+    fn add_draft_of_log(&mut self, group: GroupId, name: &str, scratch: &dyn Files) -> Result<(), StorageError> {
+        let draft = draft_of(self.output);
         let mut conn = scratch.connect(&draft)?;
-        let log = read_any_log(&mut conn, directory.group)?;
+        let log = read_any_log(&mut conn, group)?;
         if name == LOG {
             self.cluster_ids.extend(log.owner.as_ref().map(|owner| owner.identity.cluster_id.clone()));
         }
         if log.trouble.is_some() {
             // A corrupt entry that a state has applied costs nothing.
             let positions = self.states.iter().filter_map(|state| state.position.clone());
-            let rests = positions.filter_map(|position| read_after(&conn, directory.group, position, &log).ok());
+            let rests = positions.filter_map(|position| read_after(&conn, group, position, &log).ok());
             self.logs.extend(rests.filter(|rest| !rest.entries.is_empty()).map(LogRead::into_tail));
         }
         self.logs.push(log.into_tail());

@@ -6,13 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_rusqlite::rusqlite::types::Value;
 
-use crate::storage::{Files, STATE, StorageError};
+use crate::storage::{Files, STATE, StorageError, read_errors::read_or_zeros};
 
 /// Every release has written state databases with this page size.
 const PAGE_BYTES: usize = 4096;
 const FILE_HEADER_BYTES: usize = 100;
 const WAL_HEADER_BYTES: usize = 32;
 const FRAME_HEADER_BYTES: usize = 24;
+const FRAME_BYTES: usize = FRAME_HEADER_BYTES + PAGE_BYTES;
+
+/// The salt of a header that was overwritten with zeros, or cannot be read.
+const NO_SALT: [u8; 8] = [0; 8];
 
 /// A table without row ids is stored like an index.
 const INDEX_INTERIOR: u8 = 2;
@@ -43,7 +47,7 @@ pub(super) enum Found {
     Disorder,
 }
 
-/// How to treat a frame of the write-ahead log whose checksum is wrong.
+/// How to treat a frame of the write-ahead log whose checksum or salt is wrong.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BadFrame {
     /// Like SQLite, which takes it for a write that a crash has torn.
@@ -103,17 +107,32 @@ impl<'a> Pages<'a> {
         if self.files.size(&self.wal)?.unwrap_or(0) < WAL_HEADER_BYTES as u64 {
             return Ok(());
         }
-        let header = self.files.read_at(&self.wal, 0, WAL_HEADER_BYTES)?;
+        let header = read_or_zeros(self.files, &self.wal, 0, WAL_HEADER_BYTES)?;
         let Some(header) = header.first_chunk::<WAL_HEADER_BYTES>() else { return Ok(()) };
         let is_big_endian = header[3] & 1 == 1;
         let mut sums = checksum([0, 0], &header[..24], is_big_endian);
+        let mut salt = header[16..24].to_vec();
+        let mut has_skipped = salt == NO_SALT;
         let mut uncommitted = BTreeMap::new();
-        for at in (WAL_HEADER_BYTES as u64..).step_by(FRAME_HEADER_BYTES + PAGE_BYTES) {
-            let frame = self.files.read_at(&self.wal, at, FRAME_HEADER_BYTES + PAGE_BYTES)?;
-            // A frame with another salt is left from before the last checkpoint.
-            if frame.len() < FRAME_HEADER_BYTES + PAGE_BYTES || frame[8..16] != header[16..24] {
+        for at in (WAL_HEADER_BYTES as u64..).step_by(FRAME_BYTES) {
+            let frame = read_or_zeros(self.files, &self.wal, at, FRAME_BYTES)?;
+            if frame.len() < FRAME_BYTES {
                 break;
             }
+            // If the header is lost, the first frame that is left has its salt.
+            if salt == NO_SALT && bad_frame == BadFrame::IsRead {
+                salt = frame[8..16].to_vec();
+            }
+            // A frame with another salt is usually left from before the last checkpoint, like all frames after it. If a frame with the
+            // right salt follows, it was damaged instead.
+            if frame[8..16] != salt || salt == NO_SALT {
+                if bad_frame == BadFrame::EndsLog {
+                    break;
+                }
+                has_skipped = true;
+                continue;
+            }
+            self.has_bad_frame |= has_skipped;
             sums = checksum(checksum(sums, &frame[..8], is_big_endian), &frame[FRAME_HEADER_BYTES..], is_big_endian);
             self.has_bad_frame |= sums.map(Some) != [u32_at(&frame, 16), u32_at(&frame, 20)];
             if self.has_bad_frame && bad_frame == BadFrame::EndsLog {
@@ -148,16 +167,30 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
-    /// A page that does not exist is empty.
+    /// A page that does not exist is empty, and one that cannot be read has zeros.
     fn page(&self, number: u32) -> Result<Vec<u8>, StorageError> {
         if !(1..=self.count).contains(&number) {
             return Ok(Vec::new());
         }
         let read = match self.frames.get(&number) {
-            Some(at) => self.files.read_at(&self.wal, *at, PAGE_BYTES),
-            None => self.files.read_at(self.name, u64::from(number - 1) * PAGE_BYTES as u64, PAGE_BYTES),
+            Some(at) => read_or_zeros(self.files, &self.wal, *at, PAGE_BYTES),
+            None => read_or_zeros(self.files, self.name, u64::from(number - 1) * PAGE_BYTES as u64, PAGE_BYTES),
         };
         read.map_err(StorageError::io(STATE))
+    }
+
+    /// Writes the newest version of each page into a new database file, which needs no write-ahead log.
+    pub(super) fn write_to(&self, files: &dyn Files, name: &str) -> Result<(), StorageError> {
+        let io = StorageError::io("a file that was set aside");
+        // A damaged frame may claim any number of pages.
+        let stored_pages = self.files.size(self.name).map_err(&io)?.unwrap_or(0) / PAGE_BYTES as u64;
+        let pages_max = stored_pages + self.frames.len() as u64;
+        for number in (1..=self.count).take_while(|number| u64::from(*number) <= pages_max) {
+            let mut page = self.page(number)?;
+            page.resize(PAGE_BYTES, 0);
+            files.write_at(name, u64::from(number - 1) * PAGE_BYTES as u64, &page).map_err(&io)?;
+        }
+        Ok(())
     }
 
     /// Visits all rows that can be found of the table with this root page.

@@ -10,6 +10,7 @@
 //! | a power failure: unsynced writes are lost, or torn at sectors | [`Drive::crash`], then [`Drive::reopen`] |
 //! | the process ends in the middle of a transaction, after any operation | [`Drive::kill_after`] |
 //! | a write or a sync fails; a failed sync marks lost pages as clean | [`Drive::fail_nth`], [`Drive::evict`] |
+//! | a block cannot be read | [`Drive::fail_reads`] |
 //! | the disk is full | [`Drive::limit`] |
 //! | flipped bits, truncated files, an empty directory, an old copy restored | [`Drive::flip`], [`Drive::shorten`], [`Drive::wipe`], [`Drive::restore`] |
 //!
@@ -41,6 +42,7 @@ mod wal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    ops::Range,
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -50,7 +52,7 @@ use tokio_rusqlite::rusqlite::{self, Connection};
 
 use self::{
     file::File,
-    operations::{Shared, lock},
+    operations::{Shared, Unreadable, lock},
 };
 
 pub use self::{file::Survivors, operations::Operation};
@@ -79,6 +81,7 @@ impl Drive {
             watched: None,
             kill_at: None,
             failing: BTreeMap::new(),
+            unreadable: None,
             bytes_max: None,
             state_wal_written: 0,
             seed,
@@ -168,6 +171,11 @@ impl Drive {
     /// Lets the nth operation of a kind from now on fail, counted from 1.
     pub fn fail_nth(&self, operation: Operation, nth: u64) {
         self.shared().failing.insert(operation, nth.saturating_sub(1));
+    }
+
+    /// Lets every read of these bytes of a file fail.
+    pub fn fail_reads(&self, file: &str, bytes: Range<usize>) {
+        self.shared().unreadable = Some(Unreadable { file: file.into(), bytes });
     }
 
     /// Lets writes fail that would make all files together larger than this.

@@ -3,9 +3,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    ops::Range,
     sync::{Mutex, MutexGuard},
 };
 
+use raftdeck_replica::storage::read_errors::UNREADABLE;
 use rand::RngExt as _;
 
 use super::{
@@ -30,6 +32,13 @@ pub enum Operation {
     Delete,
 }
 
+/// Bytes of a file whose reads fail, as on a bad sector.
+#[derive(Clone, Debug)]
+pub(super) struct Unreadable {
+    pub(super) file: String,
+    pub(super) bytes: Range<usize>,
+}
+
 /// The state of a drive, shared by its connections.
 #[derive(Clone, Debug)]
 pub(super) struct Shared {
@@ -47,6 +56,7 @@ pub(super) struct Shared {
     pub(super) kill_at: Option<u64>,
     /// Operations that are to fail, and how many of their kind succeed before that.
     pub(super) failing: BTreeMap<Operation, u64>,
+    pub(super) unreadable: Option<Unreadable>,
     pub(super) bytes_max: Option<usize>,
     pub(super) state_wal_written: usize,
     pub(super) seed: u64,
@@ -100,6 +110,13 @@ impl Shared {
 
     pub(super) fn read(&mut self, name: &str, run: u64, offset: usize, buf: &mut [u8]) -> io::Result<usize> {
         self.check(run)?;
+        if let Some(Unreadable { file, bytes }) = &self.unreadable
+            && file == name
+            && offset < bytes.end
+            && bytes.start < offset + buf.len()
+        {
+            return Err(io::Error::from_raw_os_error(UNREADABLE));
+        }
         let bytes = self.file(name)?.bytes();
         let end = (offset + buf.len()).min(bytes.len());
         let found = bytes.get(offset..end).unwrap_or_default();

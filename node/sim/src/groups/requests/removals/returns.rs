@@ -1,6 +1,8 @@
 //! A majority is lost. The operator recovers the group and removes the lost nodes, which then start again.
 //!
 //! Invariant: if one of them reaches a recovered node, they all halt, and none of them ever leads.
+//!
+//! The disks of the lost nodes are also salvaged, each with an unreadable block.
 
 use std::{
     collections::BTreeSet,
@@ -18,6 +20,7 @@ use rand::RngExt as _;
 use super::{REST_MS, Run, check};
 use crate::{
     cluster::Steer,
+    disk::bad_blocks,
     outcome::{Outcome, SwarmOptions},
     violation::Violation,
 };
@@ -40,6 +43,9 @@ impl Run<'_> {
         let survivor = *self.voters.difference(&lost).next().expect("a minority is left");
         for &node in &lost {
             self.cluster().crash(node);
+            let drive = self.world.nodes.first().drive(node).expect("the node exists");
+            bad_blocks::check_salvage(drive, &mut self.world.rng)?;
+            self.reached("salvage-with-read-error");
         }
         self.rest()?;
         self.recover_on(survivor, &lost)?;
