@@ -70,6 +70,7 @@ impl JobTiming {
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     jobs: u64,
+    bytes: u64,
     timing: Option<JobTiming>,
     /// In the order in which they were first seen.
     groups: Vec<JobGroup>,
@@ -91,6 +92,10 @@ impl Tally {
         }
     }
 
+    pub fn add_bytes(&mut self, bytes: u64) {
+        self.bytes += bytes;
+    }
+
     pub fn add_timing(&mut self, timing: JobTiming) {
         self.timing.get_or_insert_default().append(timing);
     }
@@ -99,14 +104,20 @@ impl Tally {
         if let Some(timing) = summary.timing {
             self.add_timing(timing);
         }
+        self.bytes += summary.bytes;
         self.jobs += summary.jobs_beyond(usize::MAX);
         summary.groups.into_iter().for_each(|group| self.add_group(group));
     }
 
     #[must_use]
     pub fn into_summary(self) -> JobSummary {
-        let mut summary =
-            JobSummary { jobs: self.jobs, groups: self.groups, timing: self.timing, ..JobSummary::default() };
+        let mut summary = JobSummary {
+            jobs: self.jobs,
+            bytes: self.bytes,
+            groups: self.groups,
+            timing: self.timing,
+            ..JobSummary::default()
+        };
         if summary.groups.len() > GROUPS_MAX {
             summary.sort();
             summary.groups.truncate(GROUPS_MAX);

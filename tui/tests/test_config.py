@@ -1,5 +1,6 @@
 """`raftdeck config` on real nodes."""
 
+import random
 from pathlib import Path
 from typing import Any
 
@@ -110,3 +111,22 @@ def test_a_second_add_corrects_the_peer_address(own_cluster: Cluster, tmp_path: 
     assert "has not answered the leader at 127.0.0.1:1" in typo.stderr
     assert cluster.json("add", "n2", "--api", api)["peer"] == peer
     assert cluster.json("members")["members"][1]["peer"] == peer
+
+
+@pytest.mark.parametrize("groups", ["1", "3"])
+def test_the_size_bound_is_shown_previewed_and_reported(own_cluster: Cluster, tmp_path: Path, groups: str) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--groups", groups)
+    assert cluster.json("config", "show")["finished_bytes_per_group"] > 0
+    assert "completed jobs of queues without their own retention may take" in cluster.run("config", "show")
+    payload = tmp_path / "payload"
+    payload.write_bytes(random.Random(1).randbytes(400_000))
+    for _ in range(5):
+        cluster.run("submit", "echo", "--file", payload, "--delay", "1h", "--queue", "mail")
+    cluster.run("cancel", "--queue", "mail")
+
+    file = edited(cluster, "keep_finished = 1000000", "keep_finished_mb = 1")
+    preview = cluster.call("config", "apply", file, "--dry-run")
+    deleted = {"1": 3, "3": 4}[groups]
+    assert f"about {deleted} jobs now, {deleted} of them discarded or cancelled" in preview.stdout + preview.stderr
+    cluster.run("config", "apply", file)
+    until(lambda: f"keep_finished_mb has deleted {deleted} jobs that did not complete" in cluster.run("status"))

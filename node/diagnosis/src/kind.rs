@@ -172,14 +172,14 @@ const DESCRIPTIONS: &[Description] = &[
         name: "low_disk",
         severity: Severity::Critical,
         hint: "purge jobs or free space",
-        advice: "delete other files on its disk, set or lower keep_finished_mb, or enlarge the disk",
+        advice: "delete other files on its disk, enlarge the disk, or delete failed jobs with `raftdeck purge --state failed`",
     },
     Description {
         kind: Kind::DiskFilling,
         name: "disk_filling",
         severity: Severity::Warning,
         hint: "find what grows",
-        advice: "find what grows on the disk, set or lower keep_finished_mb, or enlarge the disk",
+        advice: "find what grows on the disk, enlarge the disk, or delete failed jobs with `raftdeck purge --state failed`",
     },
     Description {
         kind: Kind::SlowDisk,

@@ -7,7 +7,7 @@ use raftdeck_shared::{
     wire::{Problem, problem::Fix},
 };
 
-use crate::kind::Kind;
+use crate::{kind::Kind, replica::FINISHED_BYTES};
 
 /// The commands that a remedy can be. A node supplies only their names and numbers.
 ///
@@ -124,6 +124,9 @@ impl Remedy {
         let advice = match Kind::of(problem) {
             Kind::Backlog if !problem.schedule.is_empty() => {
                 "run the schedule less often; if it may skip runs, run `raftdeck {allow}`"
+            }
+            Kind::NearLimit if problem.resource == FINISHED_BYTES => {
+                "raise jobs.keep_finished_mb, or remove it so that only completed jobs are deleted for space"
             }
             kind => kind.advice(),
         };

@@ -20,6 +20,9 @@ const STABLE_MS: u64 = 120_000;
 /// The problem of a held group, and the reason why each of its jobs waits.
 pub const HELD: &str = "held since its restore: nothing is claimed, scheduled or deleted";
 
+/// The resource of the problem that reports jobs which were deleted early.
+pub(crate) const FINISHED_BYTES: &str = "finished_bytes";
+
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaSample {
     pub node: u64,
@@ -36,6 +39,8 @@ pub struct ReplicaSample {
     pub corrupt_records: usize,
     /// The size of a snapshot that it needs, and has no disk space for.
     pub lacks_room_for: Option<u64>,
+    /// The jobs that `keep_finished_mb` has recently deleted although they did not complete, or have their own retention.
+    pub jobs_deleted_early: u64,
     /// Failed attempts to connect to the peers that are connected now. The number changes when one of them restarts.
     pub connection_failures: u64,
     /// Only a leader has the remaining fields.
@@ -92,6 +97,7 @@ impl ReplicaHistory {
             quorum_at_risk,
             writes_refused,
             full_store,
+            deletes_early,
             held,
         ];
         let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
@@ -202,6 +208,12 @@ fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {
 fn full_store(sample: &ReplicaSample) -> Option<Problem> {
     let why = sample.full_store.as_ref()?;
     Some(Kind::LimitReached.problem(sample.node, format!("puts are refused: {why}")))
+}
+
+fn deletes_early(sample: &ReplicaSample) -> Option<Problem> {
+    let jobs = sample.jobs_deleted_early;
+    let detail = format!("keep_finished_mb has deleted {jobs} jobs that did not complete, or have their own retention");
+    (jobs > 0).then(|| Problem { resource: FINISHED_BYTES.to_owned(), ..Kind::NearLimit.problem(sample.node, detail) })
 }
 
 pub fn out_of_memory(node: u64) -> Problem {

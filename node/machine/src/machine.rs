@@ -186,7 +186,7 @@ impl<S: Service> Machine<S> {
             return SessionReply::Opened(session).into();
         }
         if let Some(format) = op.raises_format().filter(|format| *format > self.format()) {
-            if format.has(Feature::RetentionBytes) && self.format.is_empty() && !self.service.has_history() {
+            if format.has(Feature::RetentionBytes) && self.is_unused() {
                 self.format.insert(FIRST_FORMAT_ROW, format);
             }
             self.format.insert(ROW, format);
@@ -277,6 +277,11 @@ impl<S: Service> Machine<S> {
             (None, Some(_)) => Feature::SteadyTime.since(),
             (None, None) => LogFormat::default(),
         }
+    }
+
+    /// Whether the log has neither a format nor any data yet.
+    pub fn is_unused(&self) -> bool {
+        self.format.is_empty() && !self.service.has_history()
     }
 
     /// Whether the log was new when it got a feature, and not upgraded to it.

@@ -87,9 +87,9 @@ impl ConfigSources {
         }
     }
 
-    /// Takes the size of this node's disk, less what must stay free.
-    pub fn set_disk(&mut self, own: &NodeEntry, usable_bytes: u64, log_bytes: u64) {
-        self.finished_bytes_max = ConfigSources::finished_bytes_of_disk(&self.file, own, usable_bytes, log_bytes);
+    /// Takes the result of [`ConfigSources::finished_bytes_of_disk`] for this node.
+    pub fn set_finished_bytes_max(&mut self, bytes: u64) {
+        self.finished_bytes_max = bytes;
     }
 
     /// The bound for finished jobs that fits the disk of one node. Nodes with the same host are taken to share it.
@@ -99,8 +99,9 @@ impl ConfigSources {
         ((usable_bytes / sharing).saturating_sub(log_bytes) / FINISHED_JOBS_SHARE).max(MB)
     }
 
-    /// The bound for finished jobs if no setting names one. It fits the median disk, so one node with a wrong volume deletes nothing.
-    pub(crate) fn default_finished_bytes(&self) -> Option<u64> {
+    /// The bound for completed jobs if no setting names one. It fits the median disk, so one node with a wrong volume deletes nothing.
+    #[must_use]
+    pub fn default_finished_bytes(&self) -> Option<u64> {
         let of_peers = self.members().map(|peer| peer.report.finished_bytes_max);
         let mut shares = Vec::from_iter(of_peers.chain([self.finished_bytes_max]).filter(|bytes| *bytes > 0));
         shares.sort_unstable();

@@ -25,18 +25,25 @@ enum End {
 }
 
 fn bounded_host() -> Host {
+    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    configure(&mut host, Some(1));
+    host
+}
+
+/// The default bound is also 1 MB. The queue `audit` has its own retention.
+fn configure(host: &mut Host, keep_finished_mb: Option<u64>) {
     let mut file = ClusterFile::default();
-    file.jobs.keep_finished_mb = Some(1);
+    file.jobs.keep_finished_mb = keep_finished_mb;
     file.jobs.queues.insert("audit".into(), QueueSettings::default());
     let mut config = ConfigSources::new(Arc::new(file), RetentionScope::Cluster);
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    config.set_finished_bytes_max(1_000_000);
+    config.set_stored(&host.scheduler.replica().machine().service().placement);
     host.scheduler.set_config(config.clone());
     // The first entry brings the format and the settings into the log.
     host.ask(Proposal::of(raftdeck_placement::Op::Hold(false)).into());
     assert_eq!(host.scheduler.replica().machine().format(), LogFormat::NEWEST);
     config.set_stored(&host.scheduler.replica().machine().service().placement);
     host.scheduler.set_config(config);
-    host
 }
 
 fn claim(queue: &str) -> Proposal {
@@ -92,13 +99,37 @@ fn completed_jobs_go_first_and_unfinished_ones_never() {
     let completed = run_jobs(host, 70, "mail", End::Completed);
     assert_eq!([&waiting, &cancelled, &audited].map(|jobs| kept(host, jobs)), [60, 10, 10]);
     assert!((26..=29).contains(&kept(host, &completed)), "{}", kept(host, &completed));
+    assert_eq!(host.scheduler.health().jobs_deleted_early, 0);
 
     let flood = run_jobs(host, 55, "mail", End::Cancelled);
     let newest = run_jobs(host, 12, "mail", End::Completed);
     assert_eq!([&waiting, &cancelled, &audited, &completed].map(|jobs| kept(host, jobs)), [60, 0, 0, 0]);
     assert!(kept(host, &newest) >= 5, "results can still be read");
     assert!((46..=49).contains(&(kept(host, &flood) + kept(host, &newest))));
+    let deleted_early = cancelled.len() + audited.len() + flood.len() - kept(host, &flood);
+    assert_eq!(host.scheduler.health().jobs_deleted_early, deleted_early as u64);
     StateStore::check_all(&host.opened.state).unwrap();
+}
+
+#[test]
+fn the_default_bound_counts_and_deletes_only_completed_jobs_without_their_own_retention() {
+    let host = &mut Host::with_compaction(8 << 20, LogCompaction::default());
+    configure(host, None);
+    let completed = run_jobs(host, 40, "mail", End::Completed);
+    let cancelled = run_jobs(host, 55, "mail", End::Cancelled);
+    let audited = run_jobs(host, 15, "audit", End::Completed);
+    assert_eq!([&completed, &cancelled, &audited].map(|jobs| kept(host, jobs)), [40, 55, 15]);
+
+    let newer = run_jobs(host, 20, "mail", End::Completed);
+    assert_eq!([&cancelled, &audited, &newer].map(|jobs| kept(host, jobs)), [55, 15, 20]);
+    assert!((26..=29).contains(&kept(host, &completed)), "{}", kept(host, &completed));
+    assert_eq!(host.scheduler.health().jobs_deleted_early, 0);
+
+    // The same size as a setting covers all jobs, so they are counted again.
+    configure(host, Some(1));
+    run_jobs(host, 2, "backlog", End::Waiting);
+    let left: usize = [&completed, &cancelled, &audited, &newer].map(|jobs| kept(host, jobs)).iter().sum();
+    assert!((46..=49).contains(&left), "{left}");
 }
 
 #[test]

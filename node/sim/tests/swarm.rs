@@ -112,6 +112,8 @@ fn seeds_make_requests_that_span_groups() {
         "bulk-action-over-groups",
         "retry-with-dependents",
         "differing-files",
+        "held-cluster",
+        "size-bound",
     ] {
         assert!(outcome.counts.reached.contains_key(what), "no {what} in {:?}", outcome.counts);
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raftdeck_machine::Feature;
 use raftdeck_placement::{ConfigChange, Op};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::codec::membership::address_bytes;
@@ -36,7 +37,16 @@ impl Configuration for ConfigService {
             wire::MemberConfig { address: Some(context.book.moved(node).unwrap_or(known)), file }
         };
         let members = context.book.members().into_iter().map(member).collect();
-        Ok(Response::new(wire::GetConfigReply { settings: config.settings().to_toml(), version: own.version, members }))
+        // A cluster from before the size bound has no default for it.
+        let has_default = context.handle.query(|replica, _| { let machine = replica.machine(); machine.is_unused() || machine.began_with(Feature::RetentionBytes) });
+        let has_default = has_default.await.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(wire::GetConfigReply {
+            settings: config.settings().to_toml(),
+            version: own.version,
+            members,
+            default_finished_bytes: if has_default { config.default_finished_bytes().unwrap_or(0) } else { 0 },
+            finished_parts: context.budget.replicas_with_jobs(),
+        }))
     }
 
     async fn apply_config(&self, request: Request<wire::ApplyConfigRequest>) -> Answer<wire::ChangeReply> {

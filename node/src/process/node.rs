@@ -179,7 +179,8 @@ async fn run_here(options: Options, stop: watch::Receiver<bool>) -> Result<(), N
     let scope = retention_scope::of_data(&cluster.jobs, &directory, &opened.groups);
     let mut config = ConfigSources::new(Arc::clone(&cluster), scope);
     if let Some(usable_bytes) = free_space::usable_bytes(&data, &cluster.disk) {
-        config.set_disk(&node, usable_bytes, budget.all_logs_bytes_max());
+        let log_bytes = budget.all_logs_bytes_max();
+        config.set_finished_bytes_max(ConfigSources::finished_bytes_of_disk(&cluster, &node, usable_bytes, log_bytes));
     }
     let config = watch::Sender::new(config);
     let me = Me {

@@ -268,6 +268,7 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
         is_second_copy: raft.is_second_copy(),
         is_corrupt: health.is_corrupt,
         corrupt_records: health.corrupt_records,
+        jobs_deleted_early: health.jobs_deleted_early,
         lacks_room_for: health.lacks_room_for,
         connection_failures: connected.map(|peer| context.links.failures(peer)).sum(),
         ..ReplicaSample::default()

@@ -90,7 +90,8 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     });
     let (code, message) = refusal.await;
     assert_eq!(code, Code::ResourceExhausted);
-    assert!(message.starts_with("no disk space for more jobs: n1 (") && message.ends_with("the limit is 45 MB)"));
+    assert!(message.starts_with("no disk space for more jobs: n1 (") && message.contains("the limit is 45 MB)"));
+    assert!(message.contains("`raftdeck purge --state failed`"), "{message}");
     assert!(!reserve.exists());
 
     client.call(PurgeRequest::default(), TIMEOUT).await.unwrap();

@@ -1094,18 +1094,20 @@ class ListReply(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., applied: _Optional[int] = ..., more: _Optional[bool] = ..., next_before: _Optional[int] = ..., discarded: _Optional[int] = ..., summary: _Optional[_Union[JobSummary, _Mapping]] = ..., next_before_ms: _Optional[int] = ..., scanned: _Optional[int] = ..., unavailable_groups: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class JobSummary(_message.Message):
-    __slots__ = ("jobs", "groups", "incomplete", "as_of", "timing")
+    __slots__ = ("jobs", "groups", "incomplete", "as_of", "timing", "bytes")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     TIMING_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
     jobs: int
     groups: _containers.RepeatedCompositeFieldContainer[JobGroup]
     incomplete: bool
     as_of: str
     timing: JobTiming
-    def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., as_of: _Optional[str] = ..., timing: _Optional[_Union[JobTiming, _Mapping]] = ...) -> None: ...
+    bytes: int
+    def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., as_of: _Optional[str] = ..., timing: _Optional[_Union[JobTiming, _Mapping]] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class JobTiming(_message.Message):
     __slots__ = ("examined", "expired", "not_due", "last_due_in_ms")

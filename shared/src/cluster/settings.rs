@@ -165,8 +165,8 @@ pub struct JobSettings {
     /// A finished job is deleted after this time.
     #[serde(deserialize_with = "super::units::days")]
     pub keep_finished_days: u32,
-    /// The disk space of each node for finished jobs. Beyond it, the oldest completed jobs are deleted first. `None`: a share of the
-    /// disks, or no limit for data from before release 0.6.0.
+    /// The disk space of each node for finished jobs. Beyond it, the oldest completed jobs are deleted first, and then failed ones.
+    /// `None`: a share of the disks that covers only completed jobs of queues without their own retention, or no limit for data from before release 0.6.0.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "super::units::mb")]
     pub keep_finished_mb: Option<u64>,
     /// Queues whose finished jobs are counted and kept apart from all others.

@@ -1923,6 +1923,9 @@ pub struct JobSummary {
     pub as_of: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub timing: ::core::option::Option<JobTiming>,
+    /// roughly the disk space of the jobs, before compression; releases before 0.7.0 count none
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
 }
 /// The jobs of a summary that a retry would run outside the time for which they were submitted.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -8034,6 +8037,12 @@ pub struct GetConfigReply {
     pub version: u64,
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<MemberConfig>,
+    /// each node's space for completed jobs while `jobs.keep_finished_mb` is not set; 0: no limit
+    #[prost(uint64, tag = "4")]
+    pub default_finished_bytes: u64,
+    /// how many groups on a node share the space for finished jobs; 0 from releases before 0.7.0
+    #[prost(uint64, tag = "5")]
+    pub finished_parts: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberConfig {

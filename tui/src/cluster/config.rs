@@ -1,6 +1,7 @@
 //! `config`: shows, compares and changes the settings of the cluster and the addresses of its members.
 
 mod losses;
+mod size_bound;
 
 use std::{
     collections::BTreeSet,
@@ -26,6 +27,8 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
+use self::size_bound::SizeBound;
+
 #[derive(Debug, Args)]
 pub struct Show {}
 
@@ -36,6 +39,7 @@ impl Execute for Show {
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let (config, settings) = read(context).await?;
         let values = settings.values();
+        let bound = SizeBound::of(&config, &settings.jobs);
         let addresses = Vec::from_iter(config.members.into_iter().filter_map(|member| member.address));
         let mut lines = vec![match config.version {
             0 => {
@@ -44,17 +48,16 @@ impl Execute for Show {
             version => format!("settings from the log, version {version}"),
         }];
         lines.extend(values.iter().map(|(setting, value)| format!("{setting} = {value}")));
-        if settings.jobs.keep_finished_mb.is_none() {
-            lines.push(
-                "jobs.keep_finished_mb is not set: a quarter of the disk, or no limit in a cluster from before 0.6.0"
-                    .to_owned(),
-            );
-        }
+        lines.push(bound.to_string());
         lines.extend(addresses.iter().map(member_line));
         let values =
             Value::from_iter(values.iter().map(|(setting, value)| json!({ "setting": setting, "value": value })));
         let addresses = Value::from_iter(addresses.iter().map(member_json));
-        Ok(outcome(&json!({ "version": config.version, "settings": values, "members": addresses }), &lines))
+        let json = json!({
+            "version": config.version, "settings": values, "members": addresses,
+            "finished_bytes_per_node": bound.node_bytes, "finished_bytes_per_group": bound.group_bytes(),
+        });
+        Ok(outcome(&json, &lines))
     }
 }
 

@@ -77,7 +77,8 @@ pub enum Full {
 /// Describes [`Refused::LowDisks`] with the names of the nodes.
 pub fn low_disks(disks: &[(NodeId, DiskSpace)], name: impl Fn(&NodeId) -> String) -> String {
     let disks: Vec<String> = disks.iter().map(|(node, space)| format!("{} ({space})", name(node))).collect();
-    format!("no disk space for more jobs: {}", disks.join(", "))
+    let remedy = "to free some, run `raftdeck purge --state failed`, or the same for cancelled or completed jobs";
+    format!("no disk space for more jobs: {}; {remedy}", disks.join(", "))
 }
 
 /// The outcome of a request.

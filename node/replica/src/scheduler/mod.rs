@@ -148,6 +148,8 @@ pub struct Health {
     pub lacks_room_for: Option<u64>,
     /// A follower of this leader that answers, and has not stored the snapshot that it was offered.
     pub stuck_follower: Option<NodeId>,
+    /// The jobs that `keep_finished_mb` has recently deleted although they did not complete, or have their own retention.
+    pub jobs_deleted_early: u64,
 }
 
 /// What the host tells the scheduler. None of this has an effect before the next [`Scheduler::run`].
@@ -388,7 +390,7 @@ impl Scheduler {
         match done {
             StateDone::Written { changes, has_more, size, wal_bytes, expired, rules } => {
                 cx.state_size = size;
-                self.state_writes.written(cx, changes.as_deref(), has_more, !expired.is_empty());
+                self.state_writes.written(cx, changes.as_deref(), has_more, !expired.expiries.is_empty());
                 self.retention.found(expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
             }
@@ -549,6 +551,7 @@ impl Scheduler {
             is_held_up: self.receiving.is_active() || self.floor.is_declining(&self.cx),
             lacks_room_for: self.receiving.lacks_room_for(&self.cx),
             stuck_follower: self.sending.stuck_follower(&self.cx),
+            jobs_deleted_early: self.retention.jobs_deleted_early(self.cx.now_ms),
         }
     }
 }

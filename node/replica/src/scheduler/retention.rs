@@ -3,18 +3,25 @@
 //! After each write, the state database of the leader says which jobs have expired, and the leader proposes their deletion. No replica
 //! deletes a job without that entry, so all keep the same ones.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use raftdeck_jobs::{Expiry, Op, Trim};
+use raftdeck_jobs::{Op, Trim};
 use raftdeck_machine::{Feature, LogFormat};
 use raftdeck_raft::{GroupId, Index};
 use raftdeck_shared::{cluster::JobSettings, wire::MB};
+use tracing::warn;
 
 use super::context::Context;
-use crate::group::{Call, Input, Ticket};
+use crate::{
+    group::{Call, Input, Ticket},
+    storage::Expired,
+};
 
 /// The pause before a proposal is made again, in case the first was lost.
 pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
+
+/// How long jobs that were deleted early are reported after the last of them.
+const REPORT_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Retention {
@@ -22,7 +29,17 @@ pub(super) struct Retention {
     basis: Option<Basis>,
     agree_again_ms: Option<u64>,
     /// What the last write has found, and by which rules.
-    expired: Option<(Vec<Expiry>, Arc<JobSettings>)>,
+    expired: Option<(Expired, Arc<JobSettings>)>,
+    early: EarlyDeletions,
+}
+
+/// See [`Expired::early_seqs`].
+#[derive(Debug, Default)]
+struct EarlyDeletions {
+    jobs: u64,
+    last_ms: u64,
+    /// The jobs of the last proposal. Each search finds them again until they are deleted.
+    last_seqs: BTreeSet<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,16 +56,30 @@ impl Retention {
         self.basis = None;
     }
 
-    pub(super) fn found(&mut self, expired: Vec<Expiry>, rules: Arc<JobSettings>) {
-        self.expired = (!expired.is_empty()).then_some((expired, rules));
+    pub(super) fn found(&mut self, expired: Expired, rules: Arc<JobSettings>) {
+        self.expired = (!expired.expiries.is_empty()).then_some((expired, rules));
+    }
+
+    pub(super) fn jobs_deleted_early(&self, now_ms: u64) -> u64 {
+        if now_ms - self.early.last_ms < REPORT_MS { self.early.jobs } else { 0 }
+    }
+
+    fn count_early(&mut self, seqs: BTreeSet<u64>, now_ms: u64) {
+        let new_jobs = seqs.difference(&self.early.last_seqs).count() as u64;
+        if new_jobs > 0 {
+            warn!("jobs.keep_finished_mb deletes {new_jobs} jobs that did not complete, or have their own retention");
+            let jobs = self.jobs_deleted_early(now_ms) + new_jobs;
+            self.early = EarlyDeletions { jobs, last_ms: now_ms, last_seqs: seqs };
+        }
     }
 
     /// Comes before each round. Returns whether the rules have changed.
     pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
         let has_changed = self.follow_config(cx);
-        if let Some((expiries, rules)) = self.expired.take()
+        if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
             && rules == cx.retention_rules
         {
+            self.count_early(early_seqs, cx.now_ms);
             cx.inputs.push(Input::Request(Ticket::OWN, Call::of(Op::Trim(Trim { before_ms: 0, expiries }))));
         }
         has_changed

@@ -17,7 +17,9 @@ use tokio_rusqlite::{
 };
 
 use super::{
-    dependents, expiries, finished_bytes, payloads, retention,
+    dependents,
+    expiries::{self, Expired},
+    finished_bytes, payloads, retention,
     sqlite::delete_rows,
     sqlite::vacuum,
     transaction::{Database, Transaction},
@@ -233,10 +235,10 @@ pub(super) fn expired(
     bytes_max: Option<u64>,
     meta: &Meta,
     written_jobs: usize,
-) -> rusqlite::Result<Vec<Expiry>> {
+) -> rusqlite::Result<Expired> {
     // Jobs that are being purged still count, and would push out others.
     if !expiries::are_logged(conn)? || !purges(conn)?.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Expired::default());
     }
     let logged = expiries::read(conn)?;
     let mut select = conn.prepare_cached(if keep.queues.is_empty() {
@@ -267,13 +269,15 @@ pub(super) fn expired(
             expired.push(Expiry { queues, through_seq, before_ms: 0 });
         }
     }
-    if let Some(bytes_max) = bytes_max {
-        expired.extend(finished_bytes::expired(conn, keep, &logged, bytes_max, SEARCHED_JOBS + 2 * written_jobs)?);
-    }
+    let by_size = match bytes_max {
+        Some(bytes_max) => finished_bytes::expired(conn, keep, &logged, bytes_max, SEARCHED_JOBS + 2 * written_jobs)?,
+        None => Expired::default(),
+    };
+    expired.extend(by_size.expiries);
     expired.retain(|new| {
         !logged.iter().any(|known| known.expiry.queues == new.queues && known.expiry.through_seq >= new.through_seq)
     });
-    Ok(expired)
+    Ok(Expired { expiries: expired, early_seqs: by_size.early_seqs })
 }
 
 /// See [`StateStore::kept`](super::StateStore::kept). `finished` jobs have ever finished.

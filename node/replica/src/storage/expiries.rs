@@ -2,6 +2,8 @@
 //!
 //! The table exists from the first write of a log with [`Feature::LoggedRetention`].
 
+use std::collections::BTreeSet;
+
 use raftdeck_jobs::{Expiry, JobRecords, Queues};
 use raftdeck_machine::{Feature, decode_record, encode_record};
 use tokio_rusqlite::{
@@ -12,6 +14,15 @@ use tokio_rusqlite::{
 use super::transaction::{Database, Transaction};
 
 pub(super) const TABLE: &str = "expiries";
+
+/// The finished jobs that a leader has found to delete.
+#[derive(Debug, Default)]
+pub struct Expired {
+    pub expiries: Vec<Expiry>,
+    /// The positions, in the order of finishing, of the jobs that only go because `keep_finished_mb` is set: those that did not
+    /// complete, and those of queues with their own retention.
+    pub early_seqs: BTreeSet<u64>,
+}
 
 pub(super) struct ExpiryCursor {
     pub(super) expiry: Expiry,

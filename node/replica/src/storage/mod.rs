@@ -76,6 +76,7 @@ use raftdeck_raft::NodeId;
 pub use self::{
     directory::{Directory, Files},
     error::StorageError,
+    expiries::Expired,
     generation::advance_generation,
     group_files::GroupFiles,
     log_store::{Found, LogStore},

@@ -32,7 +32,9 @@ impl Outlook {
         let error = StorageError::sqlite(STATE);
         let is_bounded = start.keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
         let beyond_bound = match start.finished_bytes_max {
-            Some(bytes_max) if is_bounded => finished_bytes::count_beyond(conn, bytes_max).map_err(&error)?,
+            Some(bytes_max) if is_bounded => {
+                finished_bytes::count_beyond(conn, &start.keep, bytes_max).map_err(&error)?
+            }
             _ => 0,
         };
         let mut outlook = Outlook {

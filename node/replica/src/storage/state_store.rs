@@ -27,7 +27,7 @@ use tokio_rusqlite::{
 use tracing::warn;
 
 use super::{
-    Record, RowKey, STATE,
+    Expired, Record, RowKey, STATE,
     damaged_files::put_aside,
     deletion,
     directory::Files,
@@ -400,7 +400,7 @@ impl StateStore {
     fn delete_next(&self, tx: &Transaction<'_>, meta: &Meta, written: &[Arc<Job>]) -> rusqlite::Result<deletion::Step> {
         let mut step =
             deletion::step(tx, &self.retention, meta, written, self.returns_all_pages, self.deleted_bytes_max)?;
-        step.has_more |= finished_bytes::count_next(tx, self.finished_bytes_max, written.len())?;
+        step.has_more |= finished_bytes::count_next(tx, &self.retention, self.finished_bytes_max, written.len())?;
         Ok(step)
     }
 
@@ -490,8 +490,8 @@ impl StateStore {
     ///
     /// # Errors
     /// The disk failed.
-    pub fn expired(&self, conn: &Connection, written_jobs: usize) -> Result<Vec<raftdeck_jobs::Expiry>, StorageError> {
-        let Some(meta) = read_meta(conn)? else { return Ok(Vec::new()) };
+    pub fn expired(&self, conn: &Connection, written_jobs: usize) -> Result<Expired, StorageError> {
+        let Some(meta) = read_meta(conn)? else { return Ok(Expired::default()) };
         deletion::expired(conn, &self.retention, self.finished_bytes_max, &meta, written_jobs)
             .map_err(StorageError::sqlite(STATE))
     }

@@ -6,7 +6,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
-use raftdeck_jobs::{Expiry, JobId};
+use raftdeck_jobs::JobId;
 use raftdeck_raft::{
     Chunk, Entry, GroupId, HardState, Index, LogStart, NodeId, Origin, SnapshotId, SnapshotMeta, Write, WriteSeq,
 };
@@ -15,7 +15,7 @@ use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use super::{
-    DatabaseSize, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
+    DatabaseSize, Expired, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
     read_errors::unreadable_blocks,
     recovery::{self, Before, Recovered},
     repair::{self, Verdict},
@@ -126,7 +126,7 @@ pub enum StateDone {
         size: DatabaseSize,
         /// The size of the write-ahead log.
         wal_bytes: u64,
-        expired: Vec<Expiry>,
+        expired: Expired,
         /// Those of the task.
         rules: Arc<JobSettings>,
     },
@@ -275,7 +275,7 @@ impl GroupDisk<'_> {
                 };
                 let changes = changes.map(|written| Box::new(written.0));
                 let written_jobs = changes.as_ref().map_or(0, |changes| changes.records.jobs.len());
-                let expired = if finds_expired { store.expired(conn, written_jobs)? } else { Vec::new() };
+                let expired = if finds_expired { store.expired(conn, written_jobs)? } else { Expired::default() };
                 let size = DatabaseSize::of(conn).map_err(StorageError::sqlite(STATE))?;
                 Ok(StateDone::Written { changes, has_more, size, wal_bytes: self.wal_bytes()?, expired, rules })
             }

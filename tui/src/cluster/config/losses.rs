@@ -12,11 +12,13 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
     groups::GroupSet,
     query::Query,
-    wire::ListRequest,
+    wire::{JobSummary, ListRequest},
 };
 
+use super::size_bound;
+
 /// After this time, the warning comes without a count.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(86_400);
 
 pub(super) async fn warnings(
@@ -33,15 +35,7 @@ pub(super) async fn warnings(
             Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
         });
     }
-    match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
-        (before, Some(mb)) if before.is_none_or(|before| mb < before) => {
-            warnings.push(format!("finished jobs beyond {mb} MB on a node are deleted"));
-        }
-        (Some(_), None) => {
-            warnings.push("jobs.keep_finished_mb returns to its default, which may delete finished jobs".to_owned());
-        }
-        _ => {}
-    }
+    warnings.extend(size_bound::warning(target, &old.jobs, &new.jobs, groups).await);
     let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);
     // `keep_for_s` replaces `keep_changes` unless it is 0, and a time cannot be compared with a count.
     let may_shrink = match (old_keys.keep_for_s, new_keys.keep_for_s) {
@@ -99,26 +93,31 @@ async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize
         _ => rule,
     };
     let finished: Query = "state:finished".parse()?;
-    let own = settings.jobs.queues.keys().map(String::as_str);
-    let mut others = finished.clone();
-    if own.len() > 0 {
-        others = others.and(format!("!{}", Query::default().in_queues(own.clone())).parse()?);
-    }
+    let others = without_own_rules(finished.clone(), &settings.jobs)?;
     let mut sum = excess(&client, others, in_groups(Rule::general(&settings.jobs), GroupSet::all(groups))).await?;
-    for queue in own {
+    for queue in settings.jobs.queues.keys().map(String::as_str) {
         let rule = in_groups(Rule::of_queue(&settings.jobs, queue), GroupSet::of_queue(queue, groups));
         sum += excess(&client, finished.clone().in_queues([queue]), rule).await?;
     }
     Ok(sum)
 }
 
+/// Leaves out the queues that have their own retention.
+pub(super) fn without_own_rules(query: Query, settings: &JobSettings) -> Result<Query, Failure> {
+    if settings.queues.is_empty() {
+        return Ok(query);
+    }
+    let own = Query::default().in_queues(settings.queues.keys().map(String::as_str));
+    Ok(query.and(format!("!{own}").parse()?))
+}
+
 async fn excess(client: &Client, query: Query, rule: Rule) -> Result<u64, Failure> {
-    let too_many = count(client, &query).await?.saturating_sub(rule.jobs);
-    let too_old = count(client, &query.older_than(DAY * rule.days)).await?;
+    let too_many = summarize(client, &query).await?.jobs.saturating_sub(rule.jobs);
+    let too_old = summarize(client, &query.older_than(DAY * rule.days)).await?.jobs;
     Ok(too_many.max(too_old))
 }
 
-async fn count(client: &Client, query: &Query) -> Result<u64, Failure> {
+pub(super) async fn summarize(client: &Client, query: &Query) -> Result<JobSummary, Failure> {
     let request = ListRequest { query: query.to_string(), summary: true, ..ListRequest::default() };
-    Ok(client.search(request, CALL_TIMEOUT, |_| ControlFlow::Continue(())).await?.summary.unwrap_or_default().jobs)
+    Ok(client.search(request, CALL_TIMEOUT, |_| ControlFlow::Continue(())).await?.summary.unwrap_or_default())
 }

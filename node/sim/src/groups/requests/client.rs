@@ -20,7 +20,7 @@ use super::{
 };
 use crate::violation::Violation;
 
-const HANDLER: &str = "h";
+pub(super) const HANDLER: &str = "h";
 
 /// After so long without faults, each group has a leader, and no request is on its way any more.
 pub(super) const REST_MS: u64 = 1_500;

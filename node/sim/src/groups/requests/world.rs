@@ -27,6 +27,8 @@ pub(super) struct World {
     faulty: Option<(NodeId, u64)>,
     unreachable: Option<NodeId>,
     files: BTreeMap<NodeId, Arc<ClusterFile>>,
+    /// The default bound for finished jobs that each node finds for its disk; 0 for none.
+    finished_bytes_max: u64,
     /// What the configuration of each node was last made from.
     configured: Vec<Basis>,
 }
@@ -43,6 +45,7 @@ impl World {
     pub(super) fn new(nodes: Nodes, rng: StdRng) -> World {
         World {
             files: nodes.first().ids().into_iter().map(|node| (node, Arc::default())).collect_map(),
+            finished_bytes_max: 0,
             nodes,
             rng,
             reads: BTreeMap::new(),
@@ -134,6 +137,11 @@ impl World {
         self.configured.clear();
     }
 
+    pub(super) fn set_finished_bytes_max(&mut self, bytes: u64) {
+        self.finished_bytes_max = bytes;
+        self.configured.clear();
+    }
+
     /// Tells each replica of its node's file, of the settings in its log, and of the reports of its peers.
     pub(super) fn follow_configs(&mut self) {
         let placement = |node| Some(&self.nodes.first().replica(node)?.machine().service().placement);
@@ -150,6 +158,7 @@ impl World {
         for (&node, file) in &self.files {
             let Some(placement) = placement(node) else { continue };
             let mut config = ConfigSources::new(Arc::clone(file), RetentionScope::Group);
+            config.set_finished_bytes_max(self.finished_bytes_max);
             config.set_stored(placement);
             configs.insert(node, config);
         }

@@ -146,6 +146,9 @@ async fn page<Next: Future<Output = Result<Step<Rows>, Status>>>(
     }
 }
 
+/// Roughly what a stored job takes beside its payload, its result and its error.
+const RECORD_BYTES: usize = 200;
+
 #[derive(Clone)]
 struct Counted {
     tally: Tally,
@@ -155,6 +158,7 @@ struct Counted {
 impl Collector for Counted {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
         let error = job.end.error.as_deref().unwrap_or_default();
+        self.tally.add_bytes((RECORD_BYTES + job.payload_bytes() + job.end.result.len() + error.len()) as u64);
         self.tally.add_timing(wire::JobTiming::of_job(job.state, job.run_at_ms, job.expires_at_ms(), self.now_ms));
         self.tally.add_group(wire::JobGroup {
             state: job.state.number().into(),

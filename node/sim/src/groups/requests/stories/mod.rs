@@ -7,6 +7,7 @@ mod pipeline;
 mod retention;
 mod rights;
 mod schedule_names;
+mod size_bound;
 
 use super::client::{Client, REST_MS};
 use crate::violation::Violation;
@@ -19,5 +20,6 @@ pub(super) async fn tell_all(client: Client) -> Result<(), Violation> {
     bulk::tell(&client).await?;
     pipeline::tell(&client).await?;
     retention::tell(&client).await?;
-    certificates::tell(&client).await
+    certificates::tell(&client).await?;
+    size_bound::tell(&client).await
 }

@@ -60,7 +60,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
-async fn edit(client: &Client, settings: &JobSettings, is_edited: impl Fn(NodeId) -> bool + Send + 'static) {
+pub(super) async fn edit(client: &Client, settings: &JobSettings, is_edited: impl Fn(NodeId) -> bool + Send + 'static) {
     let settings = settings.clone();
     let edit = move |world: &mut World| {
         world.edit_files(world.nodes.first().ids().into_iter().filter(|node| is_edited(*node)), &settings);
@@ -69,7 +69,7 @@ async fn edit(client: &Client, settings: &JobSettings, is_edited: impl Fn(NodeId
 }
 
 /// Finishes so many jobs in each queue, in turns. Returns them in that order.
-async fn finish(client: &Client, queues: &[String], count: usize) -> Vec<JobId> {
+pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> Vec<JobId> {
     let mut finished = Vec::new();
     for _ in 0..count {
         for job in client.submit_to_each(queues).await {
@@ -80,7 +80,7 @@ async fn finish(client: &Client, queues: &[String], count: usize) -> Vec<JobId> 
     finished
 }
 
-async fn let_delete(client: &Client) {
+pub(super) async fn let_delete(client: &Client) {
     for _ in 0..ROUNDS {
         let round = |host: Process| async move { trim(&host).await };
         // A round that fails is made up for by the next.
@@ -90,7 +90,12 @@ async fn let_delete(client: &Client) {
 }
 
 /// Checks which of these jobs each node has in its state databases.
-async fn expect(client: &Client, jobs: &[JobId], kept: &[JobId], invariant: &'static str) -> Result<(), Violation> {
+pub(super) async fn expect(
+    client: &Client,
+    jobs: &[JobId],
+    kept: &[JobId],
+    invariant: &'static str,
+) -> Result<(), Violation> {
     let jobs = jobs.to_vec();
     let kept = kept.iter().copied().collect_set();
     let compare = move |world: &mut World| {

@@ -1,0 +1,79 @@
+//! The disks are too small for the finished jobs. The default bound deletes only completed jobs of queues without their own retention,
+//! and nothing while the cluster is held.
+
+use raftdeck_jobs::{Ack, Acks, Claim, JobId, JobState, Op};
+use raftdeck_raft::GroupId;
+use raftdeck_shared::cluster::{JobSettings, QueueSettings};
+use raftdeck_types::ordered::Collect as _;
+
+use super::retention::{edit, expect, finish, let_delete};
+use crate::{
+    groups::requests::client::{Client, HANDLER, REST_MS},
+    violation::Violation,
+};
+
+/// Less than any job takes, so each group keeps only its newest one.
+const TINY_BOUND_BYTES: u64 = 60;
+
+pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+    let queues = client.queues("bounded");
+    let archives = client.queues("bounded-archive");
+    let own_rules = archives.iter().map(|queue| (queue.clone(), QueueSettings::default())).collect_map();
+    edit(client, &JobSettings { queues: own_rules, ..JobSettings::default() }, |_| true).await;
+    client.runtime.sleep(REST_MS).await;
+    let completed = complete(client, &queues).await;
+    let archived = complete(client, &archives).await;
+    let cancelled = finish(client, &queues, 1 + client.draw(3).await).await;
+    let newest = complete(client, &queues).await;
+
+    set_hold(client, true).await;
+    client.runtime.with(|world| world.set_finished_bytes_max(TINY_BOUND_BYTES)).await;
+    let waiting = client.submit_to_each(&queues).await;
+    for queue in &queues {
+        claim(client, queue).await;
+    }
+    client.with_faults(let_delete(client)).await;
+    client.expect(&waiting, JobState::Available, "a held cluster hands out no job").await?;
+    expect(client, &completed, &completed, "a held cluster deletes no job").await?;
+    client.reached("held-cluster").await;
+
+    set_hold(client, false).await;
+    client.with_faults(let_delete(client)).await;
+    let_delete(client).await;
+    expect(client, &completed, &[], "the default bound deletes the oldest completed jobs").await?;
+    expect(client, &newest, &newest, "the default bound keeps the newest job").await?;
+    expect(client, &cancelled, &cancelled, "the default bound deletes no job that was not done").await?;
+    expect(client, &archived, &archived, "the default bound deletes no job with its own retention").await?;
+    client.reached("size-bound").await;
+    Ok(())
+}
+
+async fn set_hold(client: &Client, is_held: bool) {
+    for group in GroupId::all(client.group_count) {
+        client.commit(group, raftdeck_placement::Op::Hold(is_held)).await;
+    }
+}
+
+async fn claim(client: &Client, queue: &str) {
+    let claim = Claim {
+        worker: "w".into(),
+        queues: vec![queue.into()],
+        handlers: vec![HANDLER.into()],
+        max_jobs: 1,
+        lease_ms: 60_000,
+        round_robin: false,
+    };
+    client.commit(client.group_of(queue), Op::Claim(claim)).await;
+}
+
+/// Completes one job in each queue.
+async fn complete(client: &Client, queues: &[String]) -> Vec<JobId> {
+    let jobs = client.submit_to_each(queues).await;
+    for (queue, &job) in queues.iter().zip(&jobs) {
+        claim(client, queue).await;
+        let lease = client.job(job).await.and_then(|job| job.lease).expect("the job is claimed");
+        let ack = Ack { job, token: lease.token, result: "".into() };
+        client.commit(client.group_of(queue), Op::Ack(Acks { acks: vec![ack] })).await;
+    }
+    jobs
+}
