@@ -92,10 +92,11 @@ def test_nothing_is_tested_without_its_build():
     assert "not run: it needs the part install" in output
 
 
-def test_a_change_of_markdown_repeats_only_the_part_that_checks_it():
+def test_a_change_of_markdown_repeats_only_the_parts_that_check_or_ship_it():
+    Path(".ci/parts.txt").write_text(TABLE + "packages host release\n")
     assert full()[0] == 0
     Path("README.md").write_text("2")
-    assert full()[::2] == (0, {"run"})
+    assert full()[::2] == (0, {"run", "packages"})
     commit()
     assert full()[::2] == (0, set())
 
