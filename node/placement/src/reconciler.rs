@@ -58,8 +58,16 @@ impl Reconciler {
 
     /// Returns the next step, which must be taken before the replica handles anything else. Call it a few times a second.
     ///
-    /// `own` is the state of this group, and `row` is from this node's copy of the table, which may be old.
-    pub fn step(&mut self, raft: &Raft, own: &Placement, row: &Group, now_ms: u64) -> Option<Step> {
+    /// `own` is the state of this group, and `row` is from this node's copy of the table, which may be old. `removed` are
+    /// the nodes that have left the cluster, but may still be in a row because nothing has replaced them.
+    pub fn step(
+        &mut self,
+        raft: &Raft,
+        own: &Placement,
+        row: &Group,
+        removed: &BTreeSet<NodeId>,
+        now_ms: u64,
+    ) -> Option<Step> {
         let previous_commit = std::mem::replace(&mut self.commit, raft.commit());
         if !is_settled(raft) || raft.hands_over() {
             return None;
@@ -81,7 +89,7 @@ impl Reconciler {
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect_set();
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
-        let next = self.next_membership(current, &wanted, &ready);
+        let next = self.next_membership(current, &wanted, &ready, removed);
         // A leader that is about to lose its vote hands over first if it can, so that its clients get their answers.
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
         let is_able = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
@@ -100,7 +108,20 @@ impl Reconciler {
         }
     }
 
-    fn next_membership(&self, current: &Membership, wanted: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Membership {
+    fn next_membership(
+        &self,
+        current: &Membership,
+        wanted: &BTreeSet<NodeId>,
+        ready: &BTreeSet<NodeId>,
+        removed: &BTreeSet<NodeId>,
+    ) -> Membership {
+        let voters_min = current.voters.len().min(wanted.len());
+        // A removed node that returns gets no data and no vote: the operator may stop it at any time.
+        let wanted: BTreeSet<NodeId> = wanted
+            .iter()
+            .copied()
+            .filter(|node| current.voters.contains(node) || !removed.contains(node))
+            .collect_set();
         let (mut next, keeps_all) = (current.clone(), self.group == GroupId::FIRST);
         next.learners.retain(|node, _| keeps_all || wanted.contains(node));
         // The core promotes a voter again after the loss of its disk, unless it is no longer wanted.
@@ -114,7 +135,7 @@ impl Reconciler {
         };
         let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect_set();
         let has_quorum = voters.intersection(ready).count() > voters.len() / 2;
-        if has_quorum && voters.len() >= current.voters.len().min(wanted.len()) {
+        if has_quorum && voters.len() >= voters_min {
             for node in voters.difference(&current.voters) {
                 next.storages.extend(next.learners.remove(node).and_then(|learner| Some((*node, learner.storage?))));
             }
@@ -199,10 +220,22 @@ mod tests {
         let mut step = |epoch, now_ms| {
             let row = Group { replicas: ids.into(), leader: ids[1], moving: None, is_pinned: false, epoch };
             own.apply(&Op::Follow(row.clone())).unwrap();
-            reconciler.step(&nodes[0], &own, &row, now_ms)
+            reconciler.step(&nodes[0], &own, &row, &BTreeSet::new(), now_ms)
         };
         assert_eq!([step(Epoch(1), 0), step(Epoch(1), 60_000)], [None, None]);
         assert_eq!(step(Epoch(2), 60_001), Some(Step::Transfer(ids[1])));
+    }
+
+    #[test]
+    fn a_removed_node_does_not_return_to_a_recovered_group() {
+        let [n1, n2, n3] = [1, 2, 3].map(NodeId);
+        let all = BTreeSet::from([n1, n2, n3]);
+        let caught_up = |node| (node, Learner { promote: false, storage: Some(StorageId(7)) });
+        for learners in [[].into(), [n2, n3].map(caught_up).into()] {
+            let current = Membership { learners, ..Membership::of([n1]) };
+            let next = Reconciler::new(GroupId(2), 50).next_membership(&current, &all, &all, &[n2].into());
+            assert!(!next.contains(n2) && next.contains(n3), "{next:?}");
+        }
     }
 
     #[test]

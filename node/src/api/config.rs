@@ -38,7 +38,10 @@ impl Configuration for ConfigService {
         };
         let members = context.book.members().into_iter().map(member).collect();
         // A cluster from before the size bound has no default for it.
-        let has_default = context.handle.query(|replica, _| { let machine = replica.machine(); machine.is_unused() || machine.began_with(Feature::RetentionBytes) });
+        let has_default = context.handle.query(|replica, _| {
+            let machine = replica.machine();
+            machine.is_unused() || machine.began_with(Feature::RetentionBytes)
+        });
         let has_default = has_default.await.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(wire::GetConfigReply {
             settings: config.settings().to_toml(),

@@ -3,8 +3,9 @@
 //! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
-use raftdeck_placement::{Epoch, Group, Move, Op, Reconciler, Step, Table};
+use raftdeck_placement::{Epoch, Group, Move, Op, Reconciler, State, Step, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership};
+use raftdeck_types::ordered::Collect as _;
 
 use super::{Call, Change, Command, Input, Replica, Ticket};
 
@@ -17,7 +18,9 @@ pub fn next_input(
     ticket: Ticket,
 ) -> Option<Input> {
     let (own, row) = (&replica.machine().service().placement, table.groups().get(&replica.group())?);
-    Some(match reconciler.step(replica.raft(), own, row, now_ms)? {
+    let removed =
+        table.nodes().iter().filter(|(_, node)| node.state == State::Leaving).map(|(id, _)| *id).collect_set();
+    Some(match reconciler.step(replica.raft(), own, row, &removed, now_ms)? {
         Step::Follow(row) => Input::Request(ticket, Call::of(Op::Follow(row))),
         Step::Change(membership) => Input::Change(ticket, Change::To(Box::new(membership))),
         Step::Transfer(node) => Input::Transfer(ticket, node),

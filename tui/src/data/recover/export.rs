@@ -168,6 +168,12 @@ fn describe(
         group.0, end.index.0, end.term.0, header.jobs
     )];
     lines.extend(loss_lines(&losses, IDS_SHOWN));
+    if export.scope == Scope::All && generation > 0 && set_aside::has(&export.directories[0], group)? {
+        lines.push(format!(
+            "what {} has set aside from before a recovery is left out; `--set-aside --to FILE` exports that",
+            export.name
+        ));
+    }
     if let Some(acknowledged) = export.acknowledged(group).filter(|last| *last > end.index) {
         json["acknowledged"] = acknowledged.0.into();
         lines.push(format!("INCOMPLETE: {} had acknowledged entries up to index {}", export.name, acknowledged.0));
