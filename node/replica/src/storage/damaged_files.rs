@@ -46,7 +46,7 @@ pub(super) fn copy(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str))
     copy_file(from, &wal(name), (to, &wal(copy)))
 }
 
-fn copy_file(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
+pub(super) fn copy_file(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
     let io = StorageError::io("a file that was set aside");
     let bytes = from.size(name).map_err(&io)?.unwrap_or(0);
     for at in (0..bytes).step_by(COPIED_BYTES) {

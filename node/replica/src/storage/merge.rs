@@ -11,6 +11,7 @@ use super::{
     directory::Files,
     error::StorageError,
     open_groups,
+    read_errors::give_up_unreadable_blocks,
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
     sqlite::close,
     state_copy::StateCopy,
@@ -47,6 +48,9 @@ impl Merge<'_> {
     /// # Errors
     /// The node runs, or its directory cannot be opened.
     pub fn install(&self, groups: usize, identity: &Identity) -> Result<Vec<GroupOutcome>, StorageError> {
+        if self.accepts_losses {
+            give_up_unreadable_blocks(self.directories[0], groups)?;
+        }
         // The log store keeps the directory locked.
         let node = open_groups(self.directories[0], groups, identity)?;
         let mut outcomes = Vec::new();

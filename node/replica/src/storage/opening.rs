@@ -47,7 +47,7 @@ use super::{
     log_read::{Beginning, LogRead, Owner, read_after, read_logs, upgrade},
     log_store::{Found, LogStore},
     mark::{LogEnd, Mark, Reading},
-    read_errors::await_readable,
+    read_errors::{BLOCK_BYTES, await_readable, databases, read_at_start},
     recovery, snapshot,
     sqlite::prepare,
     state_store::{self, StateRead, StateStore},
@@ -717,14 +717,15 @@ fn carry_out_log(
 /// This is needed for write-ahead logs and for new database files. In an older database file, every page that a
 /// checkpoint wrote was synced, or is still in the write-ahead log.
 fn write_again(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
-    let states = GroupId::all(groups).map(|group| (group, STATE));
-    for (group, database) in [(GroupId::FIRST, LOG)].into_iter().chain(states) {
-        let files = &GroupFiles { files, group };
-        for (name, bytes_max) in [(database.to_owned(), NEW_DATABASE_BYTES_MAX), (format!("{database}-wal"), u64::MAX)]
-        {
-            let size = files.size(&name).map_err(StorageError::io("data directory"))?.unwrap_or(0);
-            if (1..=bytes_max).contains(&size) {
-                rewrite(files, &name, size).map_err(StorageError::io(database))?;
+    let io = StorageError::io("data directory");
+    for database in databases(groups) {
+        let wal = format!("{database}-wal");
+        for (name, bytes_max) in [(database, NEW_DATABASE_BYTES_MAX), (wal, u64::MAX)] {
+            match files.size(&name).map_err(&io)?.unwrap_or(0) {
+                0 => {}
+                size if size <= bytes_max => rewrite(files, &name, size).map_err(&io)?,
+                // SQLite cannot even open a database without its first block.
+                _ => drop(read_at_start(files, &name, 0, BLOCK_BYTES as usize).map_err(&io)?),
             }
         }
     }
@@ -734,7 +735,7 @@ fn write_again(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
 fn rewrite(files: &dyn Files, name: &str, size: u64) -> io::Result<()> {
     let mut at = 0;
     while at < size {
-        let bytes = files.read_at(name, at, REWRITE_BYTES)?;
+        let bytes = read_at_start(files, name, at, REWRITE_BYTES)?;
         if bytes.is_empty() {
             break;
         }

@@ -5,16 +5,21 @@
 
 use std::io;
 
-use super::{directory::Files, error::StorageError};
+use raftdeck_raft::GroupId;
+
+use super::{LOG, STATE, damaged_files::copy_file, directory::Files, error::StorageError, group_files::name_in};
 
 /// File systems and disks fail in units of this size.
-const BLOCK_BYTES: u64 = 4096;
+pub(super) const BLOCK_BYTES: u64 = 4096;
 
 /// Bytes that are tried at a time in a search for unreadable blocks.
 const SCANNED_BYTES: usize = 1 << 20;
 
 /// How often a starting node tries an unreadable block again, with a [pause](Files::pause) before each attempt.
 const ATTEMPTS_AT_START: usize = 10;
+
+/// A file is copied to this name before the copy replaces it.
+const READABLE_COPY: &str = "readable.tmp";
 
 /// `EIO`, which has this number on all systems.
 pub const UNREADABLE: i32 = 5;
@@ -62,8 +67,8 @@ pub(super) fn read_or_zeros(files: &dyn Files, name: &str, offset: u64, bytes_ma
 }
 
 /// Reads a whole file, and returns the offsets of the blocks that cannot be read.
-pub(super) fn unreadable_blocks(files: &dyn Files, name: &'static str) -> Result<Vec<u64>, StorageError> {
-    let io = StorageError::io(name);
+pub(super) fn unreadable_blocks(files: &dyn Files, name: &str) -> Result<Vec<u64>, StorageError> {
+    let io = StorageError::io("data directory");
     let mut unreadable = Vec::new();
     for offset in (0..files.size(name).map_err(&io)?.unwrap_or(0)).step_by(SCANNED_BYTES) {
         unreadable.extend(read_part(files, name, offset, SCANNED_BYTES).map_err(&io)?.unreadable);
@@ -90,4 +95,38 @@ pub(super) fn await_readable(files: &dyn Files, name: &'static str) -> Result<bo
         return Err(io(io::Error::from_raw_os_error(UNREADABLE)));
     }
     Ok(false)
+}
+
+/// Reads bytes without which a node cannot start. It waits a little for a read error to end, and then names the way out.
+pub(super) fn read_at_start(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+    for _ in 0..ATTEMPTS_AT_START {
+        match files.read_at(name, offset, bytes_max) {
+            Err(error) if is_unreadable(&error) => files.pause(),
+            read => return read,
+        }
+    }
+    Err(io::Error::other(format!(
+        "the disk cannot read a block of {name}; `raftdeck recover NODE --merge --to FILE` saves all else, and a node \
+         with healthy peers can start with an empty directory"
+    )))
+}
+
+/// The names of all databases of a node.
+pub(super) fn databases(groups: usize) -> impl Iterator<Item = String> {
+    [LOG.to_owned()].into_iter().chain(GroupId::all(groups).map(|group| name_in(group, STATE)))
+}
+
+/// Replaces each database or write-ahead log that has unreadable blocks by a copy with zeros in their place. Only for an operator
+/// who has accepted the loss.
+pub(super) fn give_up_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
+    let io = StorageError::io("data directory");
+    let _lock = files.mark()?;
+    for name in databases(groups).flat_map(|database| [format!("{database}-wal"), database]) {
+        if !unreadable_blocks(files, &name)?.is_empty() {
+            files.remove(READABLE_COPY).map_err(&io)?;
+            copy_file(files, &name, (files, READABLE_COPY))?;
+            files.rename(READABLE_COPY, &name).map_err(&io)?;
+        }
+    }
+    Ok(())
 }

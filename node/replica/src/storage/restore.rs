@@ -22,12 +22,13 @@ use raftdeck_shared::{
 use super::{
     GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, RestoredFrom, STATE, Tail,
     backup::{self, BackupError},
-    damaged_files::remove,
+    damaged_files::{copy, remove},
     directory::{Directory, Files},
     error::StorageError,
-    log_read::move_to_cluster,
+    log_read::{move_to_cluster, read_any_log},
     mark::{Mark, Reading},
     opening::{OpenedGroup, OpenedNode, open_for_restore, open_groups, open_log},
+    read_errors::give_up_unreadable_blocks,
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
     set_aside, snapshot,
     state_copy::{KEEP_ALL, StateCopy},
@@ -237,13 +238,18 @@ fn finish(salvage: Salvage, files: &dyn Files) -> Result<Salvaged, StorageError>
 /// The node that a directory belongs to.
 fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
-    match open_log(files, 1, &unknown, false, None) {
-        Err(StorageError::OtherNode { found, .. }) => Ok(found),
+    let error = match open_log(files, 1, &unknown, false, None) {
+        Err(StorageError::OtherNode { found, .. }) => return Ok(found),
         Ok((_, mut reads)) => {
-            Err(StorageError::Corrupt(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node"))))
+            StorageError::Corrupt(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node")))
         }
-        Err(error) => Err(error),
-    }
+        Err(error) => error,
+    };
+    // SQLite fails at a block that the disk cannot read. A copy has zeros there.
+    copy(files, LOG, (files, INSTALLING))?;
+    let read = files.connect(INSTALLING).and_then(|mut conn| read_any_log(&mut conn, GroupId::FIRST));
+    remove(files, INSTALLING)?;
+    read.ok().and_then(|read| read.owner).map(|owner| owner.identity).ok_or(error)
 }
 
 /// Makes the node of a directory the only member of a new cluster, with everything that its log has.
@@ -258,6 +264,7 @@ pub fn recover(
 ) -> Result<(), StorageError> {
     // The operator has accepted that data may be lost, so an old copy is good enough.
     files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
+    give_up_unreadable_blocks(files, 1)?;
     let mut opened = open_groups(files, 1, &survivor.identity)?;
     let salvage = Salvage::of_directories(&[files], Scope::All, GroupId::FIRST, (files, INSTALLING))?;
     let Salvaged { end, losses } = finish(salvage, files)?;

@@ -77,6 +77,7 @@ impl Files for Drive {
             shared.begin(Operation::Delete, from, run)?;
             let file = shared.files.remove(from).ok_or(io::ErrorKind::NotFound)?;
             shared.files.insert(to.into(), file);
+            shared.unreadable.take_if(|unreadable| unreadable.file == to);
             shared.sync_directory();
             Ok(())
         })
