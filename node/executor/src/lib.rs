@@ -109,7 +109,10 @@ impl Executor {
         };
         let timing = file.borrow().timing;
         let handlers = watch::Sender::new(Handlers::paused());
-        let worker = Worker::new(name, client, options).for_timing(&timing).following(handlers.clone());
+        let mut worker = Worker::new(name, client, options).for_timing(&timing).following(handlers.clone());
+        if timing.is_slow_motion() {
+            worker = worker.in_slow_motion(file.borrow().groups.count);
+        }
         let offer = Offer {
             file,
             may_claim,

@@ -150,6 +150,8 @@ pub struct Worker {
     options: Options,
     handlers: watch::Sender<Handlers>,
     settle_at_stop_max: Duration,
+    /// See [`Worker::in_slow_motion`].
+    slow_motion_groups: Option<usize>,
     suspects: Suspects,
 }
 
@@ -163,6 +165,7 @@ impl Worker {
             options,
             handlers: watch::Sender::default(),
             settle_at_stop_max: SETTLE_AT_STOP_MAX,
+            slow_motion_groups: None,
             suspects: Suspects::default(),
         }
     }
@@ -171,6 +174,14 @@ impl Worker {
     #[must_use]
     pub fn for_timing(self, timing: &Timing) -> Worker {
         Worker { settle_at_stop_max: timing.stretch(SETTLE_AT_STOP_MAX), ..self }
+    }
+
+    /// Makes the worker write nothing to the log until there is a job, because an audience watches that log. The worker then needs
+    /// the number of groups, which it would otherwise learn by opening a session.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_slow_motion(self, groups: usize) -> Worker {
+        Worker { slow_motion_groups: Some(groups), ..self }
     }
 
     /// Adds a handler. Its future is dropped when the job is cancelled, times out or loses its lease.
@@ -256,7 +267,7 @@ impl Worker {
             };
             let has_finished = tokio::select! {
                 biased;
-                _ = join(served.count(), self.register_as_stopping()) => true,
+                _ = join(served.count(), self.register_as_stopping(count)) => true,
                 () = deadline => false,
             };
             if !has_finished {
@@ -275,6 +286,9 @@ impl Worker {
     }
 
     async fn group_count(&self) -> Result<usize, ClientError> {
+        if let Some(groups) = self.slow_motion_groups {
+            return Ok(groups);
+        }
         if self.options.concurrency == 0 && !self.options.registers {
             return Ok(1); // It makes no calls.
         }
@@ -315,10 +329,10 @@ impl Worker {
     }
 
     /// Shows a worker that drains as stopping in the list of workers.
-    async fn register_as_stopping(&self) {
+    async fn register_as_stopping(&self, groups: usize) {
         if !self.options.drain.is_zero() {
             // A failure does no harm, because the registration expires too.
-            let groups = GroupSet::all(self.client.group_count(LAST_REGISTRATION_TIMEOUT).await.unwrap_or(0));
+            let groups = GroupSet::all(groups);
             futures_util::future::join_all(Vec::from_iter(
                 groups.iter().map(|group| self.register(self.client.of(group), true)),
             ))
@@ -368,13 +382,14 @@ impl Worker {
         let mut backoff = Backoff::new("claiming jobs");
         // The index at which the group had no more jobs; `None` while it may have some.
         let mut empty_at = Some(0);
+        let awaits_jobs = slots.are_shared || self.slow_motion_groups.is_some();
         loop {
             let mut handlers = self.handlers.subscribe();
             let room = async {
                 if self.handlers.borrow().is_paused {
                     std::future::pending::<()>().await;
                 }
-                if let Some(index) = empty_at.filter(|_| slots.are_shared) {
+                if awaits_jobs && let Some(index) = empty_at {
                     self.await_jobs(client, index, &mut backoff).await;
                 }
                 slots.take().await
@@ -393,7 +408,7 @@ impl Worker {
             if has_changed(&handlers) {
                 continue; // Another thread may have paused the worker.
             }
-            if slots.are_shared {
+            if awaits_jobs {
                 request.wait_ms = 0;
             }
             let wait = Duration::from_millis(request.wait_ms);
@@ -430,6 +445,8 @@ impl Worker {
             match client.await_jobs(claim.clone(), std::mem::take(&mut after_index), AWAIT_MAX + CLAIM_WAIT_MAX).await {
                 Ok(true) => return,
                 Ok(false) => backoff.succeeded(),
+                // In slow motion, a long time without a leader is normal.
+                Err(error) if self.slow_motion_groups.is_some() && !is_final(&error) => sleep(CLAIM_PAUSE).await,
                 Err(error) => backoff.failed(&error).await,
             }
         }
