@@ -15,8 +15,8 @@ spec:
   containers:
     - name: console
       image: raftdeck
-      # The image has no `sleep`. This waits for a key that no one writes.
-      command: [raftdeck, keys, watch, raftdeck-console]
+      # The image has no `sleep`. This command waits without calling the cluster, so the pod outlasts an outage.
+      command: [raftdeck, idle]
       workingDir: /tmp
       env:
         - { name: RAFTDECK_CLUSTER, value: "" }

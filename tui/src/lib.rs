@@ -10,6 +10,7 @@ pub mod completions;
 pub mod console;
 pub mod data;
 pub mod help;
+mod hidden;
 pub mod jobs;
 pub mod keys;
 pub mod lists;
@@ -33,6 +34,9 @@ pub use self::cluster::watch::Streams;
 pub use raftdeck_control::out::Out;
 
 pub fn main() -> ExitCode {
+    if let Some(done) = hidden::run() {
+        return done.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS);
+    }
     completions::complete();
     if raftdeck_shared::system::HAS_FEW_OPEN_FILES {
         let _ = raftdeck_shared::system::raise_open_files_limit(); // Most commands work without.

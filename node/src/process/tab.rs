@@ -20,6 +20,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     describe, job_events,
     plain::plain,
+    system,
     wire::{self, FaultSpec, NodeStatus, Observation, Role, fault_spec::Fault, jobs_changed::Event, observation::What},
 };
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
@@ -164,13 +165,11 @@ impl Shown {
         format!("{} {}\n", self.paint("2", &at), self.paint(colour, text))
     }
 
-    /// The second sequence names the window of tmux, if that allows it.
     fn retitle(&mut self, title: String) -> String {
         if std::mem::replace(&mut self.title, title) == self.title {
             return String::new();
         }
-        let window = env::var_os("TMUX").map(|_| format!("\x1bk{}\x1b\\", self.title));
-        format!("\x1b]2;{}\x07{}", self.title, window.unwrap_or_default())
+        system::title_sequence(&self.title)
     }
 }
 

@@ -12,7 +12,7 @@ mod tests;
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("Raftdeck runs on Linux and macOS");
 
-use std::io;
+use std::{env, io};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -27,6 +27,29 @@ pub fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<u32> {
         pids.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
     }
     found
+}
+
+/// Returns the parent of this process, the parent of that, and so on.
+#[must_use]
+pub fn ancestors() -> Vec<u32> {
+    let parents = parents();
+    let parent_of = |pid: &u32| parents.iter().find(|(child, _)| child == pid).map(|(_, parent)| *parent);
+    // Pids may be reused while the list is read, so it could have a circle.
+    std::iter::successors(parent_of(&std::process::id()), parent_of).take(parents.len()).collect()
+}
+
+/// Returns the control sequence that sets the title of this process's terminal. A window of tmux or screen needs a second one.
+#[must_use]
+pub fn title_sequence(title: &str) -> String {
+    let window = if env::var_os("TMUX").is_some() {
+        format!("\x1bk{title}\x1b\\")
+    } else if env::var("TERM").is_ok_and(|terminal| terminal.starts_with("screen")) {
+        // Screen keeps only the lowest byte of each character in a title.
+        format!("\x1bk{}\x1b\\", title.replace('★', "*"))
+    } else {
+        String::new()
+    };
+    format!("\x1b]2;{title}\x07{window}")
 }
 
 /// How many files and connections this process may have open. `None` if there is no limit.

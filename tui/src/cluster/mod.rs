@@ -13,6 +13,7 @@ pub mod placement;
 pub mod reload;
 pub mod share;
 pub mod status;
+pub mod tab_args;
 pub mod up;
 pub mod user;
 pub mod watch;

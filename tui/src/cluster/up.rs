@@ -20,7 +20,7 @@ use raftdeck_control::{
         ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,
     },
     failure::Failure,
-    launch::{CLUSTER_FILE, ClusterDirectory, Shape, Stopped, Terminal, new_file, ports},
+    launch::{CLUSTER_FILE, ClusterDirectory, Stopped, Terminal, new_file, ports},
     text::{count, duration, shell_line, shell_path},
 };
 use raftdeck_shared::{
@@ -30,7 +30,7 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
-use super::{cert, status};
+use super::{cert, status, tab_args::TabArgs};
 use crate::Out;
 
 /// With five nodes, two may fail.
@@ -40,18 +40,11 @@ const NODES_DEFAULT: u8 = 5;
 pub struct Up {
     #[command(flatten)]
     new: NewCluster,
-    /// Run each node in a terminal tab: tmux (the default inside tmux), zellij or kitty
-    #[arg(long, group = "place")]
-    tabs: bool,
-    /// Run each node in a terminal pane
-    #[arg(long, group = "place")]
-    panes: bool,
-    /// Run in the background (the default outside tmux)
-    #[arg(long, group = "place")]
+    #[command(flatten)]
+    place: TabArgs,
+    /// Run in the background (the default outside tmux; inside, each node gets a tab)
+    #[arg(long, group = "place", conflicts_with = "terminal")]
     bg: bool,
-    /// Terminal to use: tmux, zellij, kitty, own-tmux or background
-    #[arg(long, value_name = "NAME", conflicts_with = "bg")]
-    terminal: Option<String>,
     /// Print the commands without running them
     #[arg(long)]
     dry_run: bool,
@@ -142,12 +135,8 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Fail
         true => ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
         false => existing(&dir, &args.new, args.dry_run)?,
     };
-    let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let shape = args.panes.then_some(Shape::Pane).or(args.tabs.then_some(Shape::Tab));
-    let named = if args.bg { Some("background") } else { args.terminal.as_deref() };
-    let mut notes = Vec::new();
-    let terminal = Terminal::find(named, shape, &directory.file.cluster_id, &env, &mut notes)?;
-    notes.iter().try_for_each(|note| out.note(note))?;
+    let named = if args.bg { Some("background".to_owned()) } else { args.place.chosen() };
+    let terminal = args.place.find(named.as_deref(), &directory.file.cluster_id, out)?;
     if is_new {
         super::init::warn_of_few_replicas(&directory.file, out);
     }

@@ -47,5 +47,5 @@ fn a_path_in_raftdeck_node_names_the_binary() {
 #[test]
 fn wezterm_can_be_named() {
     let plan = plan("wezterm", &[]);
-    assert!(plan.contains("wezterm cli spawn --cwd "), "{plan}");
+    assert!(plan.contains("wezterm cli spawn -- "), "{plan}");
 }

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use raftdeck_control::launch::{directory::ClusterDirectory, process};
+use raftdeck_control::launch::{directory::ClusterDirectory, process::Process};
 use raftdeck_test_support::{
     directory::TestDirectory,
     wait::{TIMEOUT, block_for, wanted},
@@ -127,12 +127,13 @@ fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
     binary(dir.path(), "exit 1");
     let none = format!("error: n1: ended at its start and logged nothing (log: {})\n", log.display());
     assert_eq!(up(), (1, String::new(), none));
-    let socket = first.split(' ').nth(2).unwrap();
+    let first: serde_json::Value = serde_json::from_str(&first).unwrap();
+    let socket = first["terminal"]["address"].as_str().unwrap();
     let panes = || Command::new("tmux").args(["-L", socket, "list-panes", "-a"]).output().unwrap();
     assert!(panes().status.success());
     assert_eq!(call(dir.path(), &node, &["down"]).1, "n1 was not running\n");
     // A tmux server ends with its last pane.
-    assert!(!data.join("tab").exists() && panes().stdout.is_empty());
+    block_for("the end of tmux", TIMEOUT, || wanted(panes().stdout, Vec::is_empty));
 }
 
 /// Runs a command that starts n1, and returns the new pid line. The script never answers, so the command is then killed.
@@ -188,9 +189,7 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let (code, _, stderr) = result_of(&call(&["kill", "n1", "--hard"]).output().unwrap());
     assert_eq!((code, stderr.as_str()), (0, ""), "{second}");
     let pane = || String::from_utf8(tmux.run(&["capture-pane", "-p", "-t", "n1"]).unwrap().stdout).unwrap();
-    block_for("the exit status", TIMEOUT, || {
-        wanted(pane(), |pane| pane.contains("n1 ended with status 137; enter closes this"))
-    });
+    block_for("the exit status", TIMEOUT, || wanted(pane(), |pane| pane.contains("n1 was killed; enter closes this")));
     let directory = ClusterDirectory::open(&dir.path().join(".raftdeck")).unwrap();
     let n1 = directory.node("n1").unwrap();
     assert_eq!(directory.show_tab(n1), Ok("it is in tmux".into()));
@@ -199,12 +198,11 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let pid = third.split(' ').next().unwrap();
     assert_eq!(directory.close_ended_tab(n1), Err(format!("n1 is running, pid {pid}: kill it first")));
     assert_eq!(result_of(&call(&["down"]).output().unwrap()).1, format!("n1 stopped (pid {pid})\n"));
-    assert_eq!(windows("#{window_name}"), "mine\n", "the operator's window stays open");
+    block_for("only the operator's window", TIMEOUT, || wanted(windows("#{window_name}"), |names| names == "mine\n"));
     assert_eq!(directory.show_tab(n1), Err("n1 has no tab".into()));
 }
 
-/// Scripts that replace the terminals' own programs: each records its calls, opens a "tab" by running the command, and prints
-/// what the real program prints.
+/// Scripts that replace the terminals' own programs: each records its calls, and opens a "tab" by running the command.
 fn fake_terminals(dir: &Path) -> std::path::PathBuf {
     let bin = dir.join("bin");
     fs::create_dir_all(&bin).unwrap();
@@ -217,22 +215,16 @@ fn fake_terminals(dir: &Path) -> std::path::PathBuf {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     };
     let run = "(exec \"$@\" >/dev/null 2>&1 </dev/null &)";
-    fake(
-        "kitty",
-        &format!(
-            "case $2 in\n\
-             ls) [ $# = 2 ] || [ -e $log.open ] || {{ echo 'No matching windows' >&2; exit 1; }};;\n\
-             launch) while [ $1 != --hold ]; do shift; done; shift; {run}; touch $log.open; echo 7;;\n\
-             close-window) rm $log.open;; esac"
-        ),
-    );
+    fake("kitty", &format!("if [ $2 = launch ]; then shift 4; export KITTY_WINDOW_ID=7; {run}; fi"));
+    // This one becomes the terminal, so it does not return.
+    fake("foot", "exec \"$@\"");
     // Version 0.44 has no `--no-focus`.
     fake(
         "zellij",
         &format!(
             "case \"$*\" in\n\
              *--no-focus*) echo 'unexpected argument --no-focus' >&2; exit 2;;\n\
-             *new-tab*) while [ $1 != -- ]; do shift; done; shift; {run}; echo 7;; esac"
+             *new-tab*) while [ $1 != -- ]; do shift; done; shift; {run};; esac"
         ),
     );
     bin
@@ -252,7 +244,9 @@ fn a_node_runs_in_a_tab_of_a_zellij_that_cannot_keep_the_focus() {
     pid_after(call(&["up", "--nodes", "1", "--tabs"]), &home, "");
     let tab = fs::read_to_string(home.join("tab"));
     assert!(call(&["down"]).output().unwrap().status.success());
-    assert!(tab.unwrap().starts_with("zellij tab"));
+    assert!(tab.unwrap().contains("zellij"));
+    let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
+    assert!(!calls.contains("--name"), "a name would hide the titles of the node: {calls}");
 }
 
 #[test]
@@ -277,39 +271,68 @@ fn tmux_takes_a_directory_with_its_own_special_characters_literally() {
 }
 
 #[test]
-fn a_node_runs_in_a_tab_of_kitty_until_it_has_ended() {
-    let variables = [("KITTY_WINDOW_ID", "1"), ("KITTY_LISTEN_ON", "unix:/tmp/k")];
-    let expected_calls = ["kitty @ ls", "kitty @ launch --type=tab --cwd ", "kitty @ close-window --match id:7"];
+fn a_node_restarts_in_its_tab_of_any_terminal() {
+    let kitty = [("KITTY_WINDOW_ID", "1"), ("KITTY_LISTEN_ON", "unix:/tmp/k")];
+    let template = [("RAFTDECK_TERMINAL", "foot {command}")];
+    for (variables, opens, focuses) in [(&kitty[..], "kitty @ launch", true), (&template[..], "foot", false)] {
+        let dir = TestDirectory::for_programs();
+        let path = format!("{}:{}", fake_terminals(dir.path()).display(), std::env::var("PATH").unwrap());
+        let node = binary(dir.path(), "exec sleep 600");
+        let call = |arguments: &[&str]| {
+            let mut call = raftdeck(arguments);
+            call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("PATH", &path);
+            call.envs(variables.iter().copied());
+            call
+        };
+        let home = dir.path().join(".raftdeck/n1");
+        let first = pid_after(call(&["up", "--nodes", "1", "--tabs"]), &home, "");
+        let record: serde_json::Value = serde_json::from_slice(&fs::read(home.join("tab")).unwrap()).unwrap();
+        assert_eq!(record["id"] == "7", focuses, "{record}");
+        let keeper: Process = serde_json::from_value(record["keeper"].clone()).unwrap();
+        pid_after(call(&["restart", "n1"]), &home, &first);
+        assert!(keeper.is_alive());
+        let (code, stdout, stderr) = result_of(&call(&["down"]).output().unwrap());
+        assert!(code == 0 && stdout.starts_with("n1 stopped (pid "), "{stdout}{stderr}");
+        assert!(!keeper.is_alive(), "down closes the tab");
+        let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
+        assert_eq!(calls.lines().filter(|line| line.starts_with(opens)).count(), 1, "{calls}");
+    }
+}
+
+#[test]
+fn a_new_tmux_at_the_same_address_keeps_its_own_windows() {
+    let tmux = Server(format!("raftdeck-test-reboot-{}", std::process::id()));
+    let new_session =
+        || tmux.run(&["-f", "/dev/null", "new", "-d", "-n", "shell", "-P", "-F", "#{socket_path}", "cat"]);
+    let Ok(made) = new_session() else { return raftdeck_test_support::report::skip("tmux is not installed") };
+    let variable = format!("{},1,0", String::from_utf8(made.stdout).unwrap().trim());
     let dir = TestDirectory::for_programs();
-    let bin = fake_terminals(dir.path());
-    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let node = binary(dir.path(), "exec sleep 600");
     let call = |arguments: &[&str]| {
         let mut call = raftdeck(arguments);
-        call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("PATH", &path).envs(variables);
+        call.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("TMUX", &variable);
         call
     };
+    let windows = || String::from_utf8(tmux.run(&["list-windows", "-F", "#W #{pane_pid}"]).unwrap().stdout).unwrap();
+    // The editor gets the id that the pane of n1 had.
+    let reboot = |node: &str| {
+        tmux.run(&["kill-server"]).unwrap();
+        block_for("the end of the node", TIMEOUT, || wanted(node.parse::<Process>().unwrap(), |node| !node.is_alive()));
+        block_for("a new tmux", TIMEOUT, || wanted(new_session()?, |made| made.status.success()));
+        tmux.run(&["new-window", "-d", "-n", "editor", "cat"]).unwrap();
+        windows()
+    };
     let home = dir.path().join(".raftdeck/n1");
-    let first = pid_after(call(&["up", "--nodes", "1", "--tabs"]), &home, "");
-    let launched = fs::read_to_string(home.join("launched")).unwrap();
-    assert_eq!(first.split(' ').next(), Some(launched.trim()));
-    let own = launched.trim().parse().unwrap();
-    block_for("the program", TIMEOUT, || wanted(process::program(own), |name| name.as_deref() == Some("sleep")));
-    let record = fs::read_to_string(home.join("tab")).unwrap();
-    assert!(record.starts_with("kitty tab ") && record.ends_with(" 7\n"), "{record}");
-    // A restart ends the node, then its tab, and opens another.
-    let second = pid_after(call(&["restart", "n1"]), &home, &first);
-    assert_ne!(first, second);
-    let (code, stdout, stderr) = result_of(&call(&["down"]).output().unwrap());
-    assert_eq!((code, stderr.as_str()), (0, ""), "{stdout}");
-    assert!(stdout.starts_with("n1 stopped (pid "), "{stdout}");
-    let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
-    for call in expected_calls {
-        assert!(calls.contains(call), "{call} is not in\n{calls}");
-    }
-    let closed = calls.lines().filter(|line| line.starts_with(expected_calls[2])).count();
-    assert_eq!(closed, 2, "closed by the restart and by down\n{calls}");
-    assert!(!dir.path().join("calls.open").exists() && !home.join("tab").exists());
+    let first = pid_after(call(&["up", "--nodes", "1"]), &home, "");
+
+    let own_windows = reboot(&first);
+    let second = pid_after(call(&["up"]), &home, &first);
+    assert!(windows().strip_prefix(&own_windows).is_some_and(|new| new.starts_with("n1 ")), "{}", windows());
+
+    let own_windows = reboot(&second);
+    tmux.run(&["new-window", "-d", "-n", "mail", "cat"]).unwrap();
+    assert!(call(&["down"]).output().unwrap().status.success());
+    assert!(windows().strip_prefix(&own_windows).is_some_and(|new| new.starts_with("mail ")), "{}", windows());
 }
 
 #[test]
@@ -340,11 +363,13 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     let mut lines = stdout.lines();
     let first = lines.next().unwrap();
     assert!(code == 0 && first.starts_with("TMUX is set, but tmux cannot be used: "), "{stdout}");
-    let opens = lines.filter(|line| line.starts_with("kitty @ launch --type=tab --cwd ")).count();
+    let opens = lines.filter(|line| line.starts_with("kitty @ launch --type=tab ")).count();
     assert_eq!(opens, 2, "{stdout}");
-    let (code, _, stderr) = call(&["--terminal", "screen"], &[]);
-    let known = "error: unknown terminal \"screen\": expected one of tmux, zellij, kitty, own-tmux, background\n";
-    assert_eq!((code, stderr.as_str()), (1, known));
+    let (code, _, stderr) = call(&["--terminal", "teletype"], &[]);
+    assert!(
+        code == 1 && stderr.starts_with("error: unknown terminal \"teletype\": expected one of tmux, "),
+        "{stderr}"
+    );
     let (code, stdout, _) = call(&["--terminal", "kitty", "--json"], &[]);
     assert!(code == 0 && stdout.contains("[\"kitty\",\"@\",\"launch\",\"--type=tab\","), "{stdout}");
     assert!(!directory.exists(), "no folder is created");

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::launch::{
     directory::{ClusterDirectory, Started},
-    tab::Terminal,
+    terminal::Terminal,
 };
 
 /// Started nodes answer, and a leader is elected, within this time after they have read their data.
@@ -79,13 +79,19 @@ fn start_processes<'a>(
     nodes.iter().map(|node| Ok((*node, directory.start(node, terminal)?))).collect()
 }
 
-/// Starts nodes that do not run, and waits until they answer. There may be no leader yet.
+/// Starts nodes that do not run, and waits until they answer. There may be no leader yet. Without a terminal, they run where the
+/// other nodes do.
 pub async fn start(
     directory: &ClusterDirectory,
     nodes: &[&NodeEntry],
     terminal: Option<&Terminal>,
 ) -> Result<(), String> {
-    let started = start_processes(directory, nodes, terminal)?;
+    let mut started = Vec::new();
+    for &node in nodes {
+        let process =
+            if terminal.is_some() { directory.start(node, terminal) } else { directory.start_beside_others(node) };
+        started.push((node, process?));
+    }
     join_all(started.iter().map(|(node, started)| one(directory, node, started))).await.into_iter().collect()
 }
 

@@ -1,13 +1,18 @@
 //! Runs a command that declares `Runs::InChild` in a new process of this program. There is no shell: the words are its arguments.
 
-use std::{path::PathBuf, process::Stdio};
+use std::process::Stdio;
 
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncRead, BufReader},
     process::Command,
 };
 
-use crate::{cluster::Target, failure::Failure, launch::process::Process, out::Out};
+use crate::{
+    cluster::Target,
+    failure::Failure,
+    launch::{binary, process::Process},
+    out::Out,
+};
 
 /// Asks a process to end when it is dropped.
 struct Terminate(Option<Process>);
@@ -23,7 +28,7 @@ impl Drop for Terminate {
 /// # Errors
 /// The process could not be started, or its exit status is not 0.
 pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
-    let mut command = Command::new(own_binary().map_err(|error| format!("cannot find this program: {error}"))?);
+    let mut command = Command::new(binary::own()?);
     command.args(&target.flags).args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command.env(crate::terminal_input::TAKEN_VARIABLE, "1");
     if target.ignores_environment {
@@ -40,12 +45,6 @@ pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
     } else {
         Err(format!("it ended with {status}; its output in :commands says why").into())
     }
-}
-
-/// After an upgrade, Linux marks the path of the running program. The new one is at the same place.
-fn own_binary() -> std::io::Result<PathBuf> {
-    let path = std::env::current_exe()?;
-    Ok(path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from).unwrap_or(path))
 }
 
 /// Passes on whole lines, so that those of two pipes do not mix.

@@ -24,6 +24,17 @@ pub fn find() -> Result<PathBuf, String> {
     )
 }
 
+/// The path of this program. After an upgrade, Linux marks that path as deleted, but the new program is at the same place.
+pub fn own() -> Result<PathBuf, String> {
+    let path = env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+    Ok(path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from).unwrap_or(path))
+}
+
+/// Returns a path as a word of a command.
+pub(super) fn text(path: &Path) -> Result<String, String> {
+    path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()))
+}
+
 fn search(named: Option<(&str, OsString)>, own: Option<&Path>, path: Option<&OsStr>) -> Result<PathBuf, String> {
     if let Some((variable, named)) = named {
         let named = PathBuf::from(named);

@@ -7,8 +7,7 @@
 //! DIR/n1/              the data directory of node n1, and beside its data:
 //! DIR/n1/node.log        the log
 //! DIR/n1/pid             the process, as `PID START`
-//! DIR/n1/tab             the tab or pane, if it has one
-//! DIR/n1/launched        the pid, as a shell in that tab wrote it
+//! DIR/n1/tab             the tab or pane, if it has one; `keeper` describes the other files of a tab
 //! ```
 //!
 //! Invariants:
@@ -20,6 +19,7 @@
 //! Calls block until a process has ended: async code uses them through `spawn_blocking`.
 
 use std::{
+    collections::BTreeMap,
     fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
@@ -39,10 +39,12 @@ use raftdeck_shared::{
 use super::{
     binary,
     certificates::{self, OWN_CLIENT},
+    keeper::Launch,
     log::Log,
     ports::Pair,
     process::{self, Process},
-    tab::{Run, Shape, Tab, Terminal},
+    tab::Tab,
+    terminal::{Shape, Terminal},
 };
 use crate::{caller::Caller, node_names::find_node};
 
@@ -227,19 +229,18 @@ impl ClusterDirectory {
         let failed = |e: io::Error| format!("{name}: cannot write {}: {e}", home.display());
         fs::create_dir_all(&home).map_err(failed)?;
         let log_from = fs::metadata(self.log(node)).map_or(0, |metadata| metadata.len());
-        let run = self.run_in_tab(node)?;
-        let _ = fs::remove_file(&run.pid_file); // It may be left from an earlier start.
+        let mut launch = self.launch(node)?;
         let tab = match self.tab(node) {
-            Some(tab) => Some(tab.restart(&run)?),
-            None => terminal.map(|terminal| terminal.open(&run)).transpose()?,
+            Some(tab) => Some(tab),
+            None => terminal.map(|terminal| Tab::open(terminal, &home)).transpose()?,
         };
         let process = if let Some(tab) = tab {
-            fs::write(home.join("tab"), format!("{tab}\n")).map_err(failed)?;
-            Process::of(run.wait_for_pid()?).ok_or_else(|| format!("{name}: {}", self.last_error(node, log_from)))?
+            // The output of a node in a tab goes to the tab, so the node writes its log file itself.
+            launch.arguments.extend(["--log-file".to_owned(), binary::text(&self.log(node))?]);
+            tab.launch(&launch)?
         } else {
-            let command = self.command(node)?;
-            process::start_detached(&command, &self.dir, &self.log(node))
-                .map_err(|e| format!("{name}: cannot start {}: {e}", command[0]))?
+            process::start_detached(&mut launch.command(), &self.log(node))
+                .map_err(|e| format!("{name}: cannot start {}: {e}", launch.program))?
         };
         fs::write(home.join("pid"), format!("{process}\n")).map_err(failed)?;
         Ok(Started { process, log_from })
@@ -252,10 +253,11 @@ impl ClusterDirectory {
         terminal: Option<&Terminal>,
         is_first: bool,
     ) -> Result<Vec<Vec<String>>, String> {
-        Ok(match terminal {
-            None => vec![self.command(node)?],
-            Some(terminal) => terminal.plan(&self.run_in_tab(node)?, is_first),
-        })
+        let launch = self.launch(node)?;
+        match terminal {
+            None => Ok(vec![[vec![launch.program], launch.arguments].concat()]),
+            Some(terminal) => Tab::plan(terminal, &self.home(node), is_first),
+        }
     }
 
     /// Returns the warnings of `raftdeck-node check`, which say why a handler cannot run on this machine.
@@ -273,37 +275,20 @@ impl ClusterDirectory {
             .collect()
     }
 
-    fn command(&self, node: &NodeEntry) -> Result<Vec<String>, String> {
-        let text =
-            |path: &Path| path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()));
-        let (program, file, data) = (binary::find()?, self.dir.join(CLUSTER_FILE), self.home(node));
-        let mut command = vec![text(&program)?, "--cluster".to_owned(), text(&file)?];
-        command.extend(["--node".to_owned(), node.name.clone(), "--data".to_owned(), text(&data)?]);
-        command.extend(self.file.enable_faults.then(|| "--enable-faults".to_owned()));
-        Ok(command)
-    }
-
-    /// The output of a node in a tab goes to the tab, so it writes its log itself.
-    fn run_in_tab(&self, node: &NodeEntry) -> Result<Run, String> {
+    fn launch(&self, node: &NodeEntry) -> Result<Launch, String> {
+        let mut arguments = vec!["--cluster".to_owned(), binary::text(&self.dir.join(CLUSTER_FILE))?];
+        arguments.extend(["--node".to_owned(), node.name.clone()]);
+        arguments.extend(["--data".to_owned(), binary::text(&self.home(node))?]);
+        arguments.extend(self.file.enable_faults.then(|| "--enable-faults".to_owned()));
         // A tab has the environment of its terminal. Only settings are passed on: other variables may hold secrets.
         let settings = SETTINGS.into_iter().filter_map(|(option, ..)| Given::from_environment(option));
-        let mut command = Vec::from_iter(settings.map(|given| format!("{}={}", given.origin, given.value)));
-        if !command.is_empty() {
-            command.insert(0, "env".to_owned());
-        }
-        command.extend(self.command(node)?);
-        command.extend(["--log-file".to_owned(), self.log(node).display().to_string()]);
-        let pid_file = self.home(node).join("launched");
-        Ok(Run { name: node.name.clone(), dir: self.dir.clone(), command, pid_file })
+        let variables = BTreeMap::from_iter(settings.map(|given| (given.origin, given.value)));
+        Ok(Launch { program: binary::text(&binary::find()?)?, arguments, dir: self.dir.clone(), variables })
     }
 
-    /// Returns the tab of a node, if its terminal still runs.
+    /// Returns the tab of a node, if it is still open.
     pub fn tab(&self, node: &NodeEntry) -> Option<Tab> {
-        if self.recorded_process(node).is_some_and(|process| self.other_home(node, process.pid).is_some()) {
-            return None;
-        }
-        let text = fs::read_to_string(self.home(node).join("tab")).ok()?;
-        text.parse().ok().filter(|tab: &Tab| tab.terminal.probe().is_ok())
+        Tab::find(&self.home(node))
     }
 
     pub fn show_tab(&self, node: &NodeEntry) -> Result<String, String> {
@@ -327,14 +312,21 @@ impl ClusterDirectory {
         if let Some(tab) = self.tab(node) {
             tab.close();
         }
-        let _ = fs::remove_file(self.home(node).join("tab"));
     }
 
-    /// Returns the terminal in which other nodes run. A node that joins them gets a tab of its own.
-    pub fn terminal_of_others(&self) -> Option<Terminal> {
-        let mut terminal = self.file.nodes.iter().find_map(|node| self.tab(node))?.terminal;
-        terminal.shape = Shape::Tab;
-        Some(terminal)
+    /// Starts a node in its tab, or in a new one of the terminal in which the other nodes run. If no tab can be opened from here, as
+    /// over ssh, the node runs in the background.
+    pub fn start_beside_others(&self, node: &NodeEntry) -> Result<Started, String> {
+        if self.tab(node).is_none()
+            && self.process(node).is_none()
+            && let Some(other) = self.file.nodes.iter().find_map(|other| self.tab(other))
+            && fs::create_dir_all(self.home(node)).is_ok()
+        {
+            // A node that joins gets a tab, because there may be no room for another pane.
+            let shape = Tab::last_shape(&self.home(node)).unwrap_or(Shape::Tab);
+            let _ = Tab::open(&other.terminal.with_shape(shape), &self.home(node));
+        }
+        self.start(node, None)
     }
 
     /// Stops nodes, all at the same time, and lets their running jobs finish. A node that does not end is killed.
@@ -385,7 +377,7 @@ impl ClusterDirectory {
         let node = self.node(name)?;
         binary::find()?; // A node that cannot start again must keep running.
         let _ = self.stop(&[node]);
-        self.start(node, self.terminal_of_others().as_ref())
+        self.start_beside_others(node)
     }
 
     /// Kills a node with SIGKILL and returns its pid.

@@ -7,15 +7,17 @@ pub mod binary;
 pub mod bit_flip;
 pub mod certificates;
 pub mod directory;
+pub mod keeper;
 pub mod log;
 pub mod machines;
 pub mod ports;
 pub mod process;
 pub mod tab;
+pub mod terminal;
 pub mod terminals;
 
 pub use self::{
     directory::{CLUSTER_FILE, ClusterDirectory, Started, Stopped, new_cluster_id, new_file},
     log::Log,
-    tab::{Shape, Terminal},
+    terminal::{Shape, Terminal},
 };

@@ -15,13 +15,14 @@ use std::{
 
 use raftdeck_shared::system;
 use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
 
 pub use raftdeck_shared::system::program;
 
 /// The process is not a child of this one, so its end must be polled.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
     pub pid: u32,
     started: String,
@@ -31,6 +32,11 @@ impl Process {
     /// Returns the process with this pid, unless it has ended.
     pub fn of(pid: u32) -> Option<Process> {
         system::started(pid).map(|started| Process { pid, started })
+    }
+
+    /// Returns a child that was not waited for yet. Its pid cannot belong to another process, even if it has ended.
+    pub(super) fn of_child(pid: u32) -> Process {
+        Process::of(pid).unwrap_or(Process { pid, started: "ended".into() })
     }
 
     pub fn is_alive(&self) -> bool {
@@ -46,7 +52,7 @@ impl Process {
     }
 
     /// Ignores errors: the process may end at the same time, which is the purpose.
-    fn signal(&self, signal: Signal) {
+    pub(super) fn signal(&self, signal: Signal) {
         if self.is_alive()
             && let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw)
         {
@@ -84,22 +90,12 @@ impl FromStr for Process {
 
 /// Starts a program that outlives this one. It has its own process group, so that an interrupt in the terminal does not reach
 /// it, no stdin, and appends its output to `log`.
-pub fn start_detached(command: &[String], dir: &Path, log: &Path) -> io::Result<Process> {
+pub fn start_detached(command: &mut Command, log: &Path) -> io::Result<Process> {
     use std::os::unix::process::CommandExt as _;
-    let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let out = OpenOptions::new().create(true).append(true).open(log)?;
     let err = out.try_clone()?;
-    let mut child = Command::new(program)
-        .args(arguments)
-        .current_dir(dir)
-        .env_remove("RAFTDECK_TOKEN") // The handlers of a node could read it.
-        .stdin(Stdio::null())
-        .stdout(out)
-        .stderr(err)
-        .process_group(0)
-        .spawn()?;
-    // The child was not waited for yet, so its pid cannot belong to another process.
-    let process = Process::of(child.id()).unwrap_or(Process { pid: child.id(), started: "ended".into() });
+    let mut child = command.stdin(Stdio::null()).stdout(out).stderr(err).process_group(0).spawn()?;
+    let process = Process::of_child(child.id());
     // Without this, an ended node would stay a zombie while the console or the demo runs.
     thread::spawn(move || child.wait());
     Ok(process)
@@ -124,14 +120,14 @@ mod tests {
     fn a_detached_process_is_killed_and_its_output_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
-        let command = ["sh", "-c", "echo here in $(pwd); exec sleep 60"].map(str::to_owned);
-        let process = start_detached(&command, dir.path(), &log).unwrap();
+        let process = start_detached(Command::new("sh").args(["-c", "exec sleep 60"]), &log).unwrap();
         assert!(process.is_alive());
         process.kill();
         assert!(process.ended_by(Instant::now() + Duration::from_secs(5)));
-        let quick = start_detached(&["true".to_owned()], dir.path(), &log).unwrap();
+        let quick = start_detached(Command::new("echo").arg("here"), &log).unwrap();
         assert!(quick.ended_by(Instant::now() + Duration::from_secs(5)));
-        let missing = start_detached(&["/nonexistent/x".to_owned()], dir.path(), &log).unwrap_err();
+        assert_eq!(std::fs::read_to_string(&log).unwrap(), "here\n");
+        let missing = start_detached(&mut Command::new("/nonexistent/x"), &log).unwrap_err();
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
     }
 

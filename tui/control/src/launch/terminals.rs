@@ -1,194 +1,256 @@
 //! The terminals that nodes can be opened in, one row each.
 //!
-//! The order is the order of the search. Multiplexers come first: a program in them inherits the variables of the terminal
-//! around them, and the innermost one is meant. A variable alone proves nothing (a detached session, sudo, the shell of an
-//! editor), so every row has a probe. Every terminal here gives a tab an id; without one, a tab could not be found again.
+//! The rows are searched in order. Multiplexers come first, because a program in one also inherits the variables of the terminal
+//! around it. A variable may be left over from a detached session or sudo, so a row can have a probe too.
 //!
-//! A command is split at its spaces, then `{name}` becomes the node, `{dir}` the cluster's folder, `{at}` the address of the
-//! terminal, `{id}` the tab, and `{command}` the words of the node's command.
+//! A command is split into words as a shell would split it, but no shell runs it. These placeholders are then filled in:
+//!
+//! | placeholder | value |
+//! |---|---|
+//! | `{command}` | the program to run in the tab and its two arguments, as three words |
+//! | `{line}` | the same as one quoted word, for a terminal that splits the command itself |
+//! | `{name}` | the name of the node |
+//! | `{at}` | the address of the terminal |
+//! | `{id}` | the terminal's id for the tab |
+//! | `{caller}` | its id for the tab in which this program runs |
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Kind {
     /// The value of `--terminal`.
     pub name: &'static str,
-    /// Set for programs inside the terminal. `None` if it can be started from anywhere.
-    pub variable: Option<&'static str>,
+    pub sign: Sign,
     pub address: Address,
     /// The start of every command.
     pub program: &'static str,
-    /// Succeeds if the terminal can be used.
-    pub probe: &'static str,
+    /// A command that succeeds if the terminal can be used.
+    pub probe: Option<&'static str>,
     /// Older versions fail the probe.
     pub minimum_version: Option<&'static str>,
-    /// Whether it keeps a tab whose command has ended.
-    pub keeps_ended: bool,
-    pub tab: Commands,
-    pub pane: Commands,
+    pub tab: Opening,
+    /// `None` if the terminal cannot be split.
+    pub pane: Option<Opening>,
+    /// The variable that tells a program the id of its tab.
+    pub id_variable: Option<&'static str>,
+    /// The commands that bring a tab to the front. Empty if the terminal has none.
+    pub focus: &'static [&'static str],
 }
 
-/// Says which of several terminals is meant.
+/// How a program knows that it runs in a terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    /// This variable is set.
+    Variable(&'static str),
+    /// This program is among its ancestors.
+    Ancestor(&'static str),
+    /// The terminal can be started from anywhere.
+    Unneeded,
+}
+
+/// Says which of several running terminals is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Address {
+    /// The terminal's program finds that out itself.
+    Implied,
     /// The value of a variable up to its first comma, used as `{at}`.
     Word(&'static str),
     /// The value of a variable that every command gets.
     Variable(&'static str),
     /// A terminal that belongs to the cluster.
     Own,
+    /// The address is the user's command that opens a tab.
+    Template,
 }
 
-/// The commands for a tab or a pane.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Commands {
-    /// Open it without taking the focus. The first one prints the id.
+pub struct Opening {
+    /// Alternative commands. The next one is tried if a command fails.
     pub open: &'static [&'static str],
-    /// Replaces the first command of `open` if that fails because there is no session yet.
-    pub open_first: Option<&'static str>,
-    /// Replaces it if it fails in an older version of the terminal. It may take the focus.
-    pub open_in_older: Option<&'static str>,
-    /// Starts the command again in the same place. `None`: the tab is closed and another one is opened.
-    pub restart: Option<&'static str>,
-    pub focus: &'static [&'static str],
-    pub close: &'static str,
+    /// Commands that arrange the new tab. The node starts even if they fail.
+    pub then: &'static [&'static str],
 }
 
-/// Lets a node name its window.
-const TITLED: &str = "set-option -w -t {id} allow-rename on";
+const fn opens_with(open: &'static [&'static str]) -> Opening {
+    Opening { open, then: &[] }
+}
 
-const TMUX: Commands = Commands {
-    open: &["new-window -n {name} -d -P -F #{pane_id} -c {dir} -- {command}", TITLED],
-    open_first: None,
-    open_in_older: None,
-    restart: Some("respawn-pane -k -t {id} -c {dir} -- {command}"),
-    focus: &["select-window -t {id}", "select-pane -t {id}"],
-    close: "kill-pane -t {id}",
+/// The values for a terminal that can only open tabs.
+const BASIC: Kind = Kind {
+    name: "",
+    sign: Sign::Unneeded,
+    address: Address::Implied,
+    program: "",
+    probe: None,
+    minimum_version: None,
+    tab: opens_with(&[]),
+    pane: None,
+    id_variable: None,
+    focus: &[],
 };
 
-const OWN_TMUX: Commands = Commands {
-    open: &["new-window -n {name} -t raftdeck: -d -P -F #{pane_id} -c {dir} -- {command}", TITLED],
-    open_first: Some("new-session -s raftdeck -n {name} -x 200 -y 50 -d -P -F #{pane_id} -c {dir} -- {command}"),
+/// The node may name its window, and the window closes with its program whatever the user's configuration says.
+const TMUX_WINDOW_OPTIONS: &[&str] =
+    &["set-option -w -t {id} allow-rename on", "set-option -w -t {id} remain-on-exit off"];
+
+pub const TMUX: Kind = Kind {
+    name: "tmux",
+    sign: Sign::Variable("TMUX"),
+    address: Address::Word("TMUX"),
+    program: "tmux -S {at}",
+    probe: Some("display-message -p x"),
+    minimum_version: None,
+    tab: Opening { open: &["new-window -n {name} -d -- {command}"], then: TMUX_WINDOW_OPTIONS },
+    pane: Some(Opening {
+        // With -f, the new pane is the last one, so the nodes are in order.
+        open: &["split-window -f -h -d -- {command}"],
+        // The first pane is that of the shell, and stays large enough for the console.
+        then: &["select-layout -t {id} main-vertical", "set-option -p -t {id} remain-on-exit off"],
+    }),
+    id_variable: Some("TMUX_PANE"),
+    focus: &["select-window -t {id}", "select-pane -t {id}"],
+};
+
+/// The first node of a cluster finds no session, and starts it.
+const NEW_TMUX_SESSION: &str = "new-session -s raftdeck -n {name} -x 200 -y 50 -d -- {command}";
+
+pub const OWN_TMUX: Kind = Kind {
+    name: "own-tmux",
+    sign: Sign::Unneeded,
+    address: Address::Own,
+    program: "tmux -L {at}",
+    probe: Some("-V"),
+    tab: Opening {
+        open: &["new-window -n {name} -t raftdeck: -d -- {command}", NEW_TMUX_SESSION],
+        then: TMUX_WINDOW_OPTIONS,
+    },
+    pane: Some(Opening {
+        open: &["split-window -f -h -t raftdeck: -d -- {command}", NEW_TMUX_SESSION],
+        then: &["select-layout -t {id} tiled", "set-option -p -t {id} remain-on-exit off"],
+    }),
     ..TMUX
 };
 
-/// Needs zellij 0.44 or newer: older ones have no ids for tabs, and fail the probe. `--no-focus` needs 0.45.
-const ZELLIJ: Commands = Commands {
-    open: &["new-tab --name {name} --cwd {dir} --no-focus -- {command}"],
-    open_first: None,
-    open_in_older: Some("new-tab --name {name} --cwd {dir} -- {command}"),
-    restart: None,
-    focus: &["go-to-tab-by-id {id}"],
-    close: "close-tab-by-id {id}",
-};
+/// Any other terminal, with a command that the user gives.
+pub const TEMPLATE: Kind = Kind { name: "your terminal", address: Address::Template, ..BASIC };
 
-const KITTY: Commands = Commands {
-    open: &["launch --type=tab --cwd {dir} --keep-focus --hold {command}"],
-    open_first: None,
-    open_in_older: None,
-    restart: None,
-    focus: &["focus-window --match id:{id}"],
-    close: "close-window --match id:{id}",
-};
-
-/// All kinds, in the order of the search.
-pub const KINDS: [Kind; 4] = [
-    Kind {
-        name: "tmux",
-        variable: Some("TMUX"),
-        address: Address::Word("TMUX"),
-        program: "tmux -S {at}",
-        probe: "display-message -p x",
-        minimum_version: None,
-        keeps_ended: false,
-        tab: TMUX,
-        pane: Commands {
-            open: &[
-                // With -f, the new pane is the last one, so the nodes are in order.
-                "split-window -f -h -d -P -F #{pane_id} -c {dir} -- {command}",
-                "select-pane -t {id} -T {name}",
-                // The first pane is that of the shell, and stays large enough for the console.
-                "select-layout -t {id} main-vertical",
-            ],
-            ..TMUX
-        },
-    },
+pub const KINDS: [Kind; 11] = [
+    TMUX,
     Kind {
         name: "zellij",
-        variable: Some("ZELLIJ"),
+        sign: Sign::Variable("ZELLIJ"),
         address: Address::Variable("ZELLIJ_SESSION_NAME"),
         program: "zellij action",
-        probe: "list-tabs",
+        probe: Some("list-tabs"),
         minimum_version: Some("0.44"),
-        keeps_ended: true,
-        tab: ZELLIJ,
-        pane: Commands {
-            open: &["new-pane --name {name} --cwd {dir} -- {command}"],
-            open_in_older: None,
-            focus: &["focus-pane-id {id}"],
-            close: "close-pane --pane-id {id}",
-            ..ZELLIJ
-        },
+        // A tab with `--name` would ignore the node's titles. `--no-focus` needs 0.45.
+        tab: opens_with(&["new-tab --close-on-exit --no-focus -- {command}", "new-tab --close-on-exit -- {command}"]),
+        pane: Some(opens_with(&["new-pane --close-on-exit -- {command}"])),
+        id_variable: Some("ZELLIJ_PANE_ID"),
+        focus: &["focus-pane-id {id}"],
+    },
+    Kind {
+        name: "screen",
+        sign: Sign::Variable("STY"),
+        address: Address::Variable("STY"),
+        program: "screen",
+        probe: Some("-X select ."),
+        // A new window takes the focus.
+        tab: Opening { open: &["-t {name} {command}"], then: &["-X select {caller}"] },
+        id_variable: Some("WINDOW"),
+        focus: &["-X select {id}"],
+        ..BASIC
     },
     Kind {
         name: "kitty",
-        variable: Some("KITTY_WINDOW_ID"),
+        sign: Sign::Variable("KITTY_WINDOW_ID"),
         address: Address::Variable("KITTY_LISTEN_ON"),
         program: "kitty @",
-        probe: "ls",
-        minimum_version: None,
-        keeps_ended: true,
-        tab: KITTY,
-        pane: Commands {
-            open: &["launch --type=window --title {name} --cwd {dir} --keep-focus --hold {command}"],
-            ..KITTY
-        },
+        probe: Some("ls"),
+        tab: opens_with(&["launch --type=tab --keep-focus {command}"]),
+        pane: Some(opens_with(&["launch --type=window --keep-focus {command}"])),
+        id_variable: Some("KITTY_WINDOW_ID"),
+        focus: &["focus-window --match id:{id}"],
+        ..BASIC
     },
     Kind {
-        name: "own-tmux",
-        variable: None,
-        address: Address::Own,
-        program: "tmux -L {at}",
-        probe: "-V",
-        minimum_version: None,
-        keeps_ended: false,
-        tab: OWN_TMUX,
-        pane: Commands {
-            open: &[
-                "split-window -f -h -t raftdeck: -d -P -F #{pane_id} -c {dir} -- {command}",
-                "select-pane -t {id} -T {name}",
-                "select-layout -t {id} tiled",
-            ],
-            ..OWN_TMUX
-        },
+        name: "wezterm",
+        sign: Sign::Variable("WEZTERM_PANE"),
+        address: Address::Variable("WEZTERM_UNIX_SOCKET"),
+        program: "wezterm cli",
+        probe: Some("list"),
+        tab: Opening { open: &["spawn -- {command}"], then: &["activate-pane --pane-id {caller}"] },
+        pane: Some(Opening { open: &["split-pane --right -- {command}"], then: &["activate-pane --pane-id {caller}"] }),
+        id_variable: Some("WEZTERM_PANE"),
+        focus: &["activate-pane --pane-id {id}"],
+        ..BASIC
     },
+    Kind {
+        name: "xfce4-terminal",
+        sign: Sign::Ancestor("xfce4-terminal"),
+        program: "xfce4-terminal",
+        probe: Some("--version"),
+        tab: opens_with(&["--tab --initial-title {name} --execute {command}"]),
+        ..BASIC
+    },
+    Kind {
+        name: "gnome-terminal",
+        sign: Sign::Variable("GNOME_TERMINAL_SCREEN"),
+        program: "gnome-terminal",
+        probe: Some("--version"),
+        tab: opens_with(&["--tab -- {command}"]),
+        ..BASIC
+    },
+    Kind {
+        name: "konsole",
+        sign: Sign::Variable("KONSOLE_VERSION"),
+        address: Address::Word("KONSOLE_DBUS_SERVICE"),
+        probe: Some("konsole --version"),
+        // `--new-tab` opens a window unless Konsole is set up to share one process, so the same eight arguments go to the running
+        // one first. Without `tabtitle`, a tab shows its directory instead of the node's title.
+        tab: opens_with(&[
+            "busctl --user call -- {at} /org/kde/konsole org.kde.KDBusService CommandLine assa{sv} \
+             8 konsole --new-tab -p tabtitle=%w -e {command} / 0",
+            "konsole --new-tab -p tabtitle=%w -e {command}",
+        ]),
+        ..BASIC
+    },
+    Kind {
+        name: "iterm2",
+        sign: Sign::Variable("ITERM_SESSION_ID"),
+        program: "osascript",
+        probe: Some("-e 'version of application \"iTerm2\"'"),
+        tab: opens_with(&["-e 'on run argv' \
+             -e 'tell application \"iTerm2\" to tell current window to create tab with default profile command (item 1 of argv)' \
+             -e 'end run' {line}"]),
+        ..BASIC
+    },
+    Kind {
+        name: WINDOWS_TERMINAL,
+        sign: Sign::Variable("WT_SESSION"),
+        address: Address::Word("WSL_DISTRO_NAME"),
+        program: "cmd.exe /c",
+        probe: Some("where wt.exe"),
+        tab: opens_with(&["wt.exe -w 0 new-tab wsl.exe -d {at} -e {command}"]),
+        pane: Some(opens_with(&["wt.exe -w 0 split-pane wsl.exe -d {at} -e {command}"])),
+        ..BASIC
+    },
+    OWN_TMUX,
 ];
 
-const WEZTERM_TAB: Commands = Commands {
-    open: &["spawn --cwd {dir} -- {command}", "set-tab-title --pane-id {id} {name}"],
-    open_first: None,
-    open_in_older: None,
-    restart: None,
-    focus: &["activate-pane --pane-id {id}"],
-    close: "kill-pane --pane-id {id}",
-};
-
-/// Used only when `--terminal` names it, because no test runs these commands.
-const WEZTERM: Kind = Kind {
-    name: "wezterm",
-    variable: Some("WEZTERM_PANE"),
-    address: Address::Variable("WEZTERM_UNIX_SOCKET"),
-    program: "wezterm cli",
-    probe: "list",
-    minimum_version: None,
-    keeps_ended: false,
-    tab: WEZTERM_TAB,
-    pane: Commands { open: &["split-pane --right --cwd {dir} -- {command}"], ..WEZTERM_TAB },
-};
+const WINDOWS_TERMINAL: &str = "windows-terminal";
 
 impl Kind {
     pub fn named(name: &str) -> Result<&'static Kind, String> {
-        KINDS.iter().chain([&WEZTERM]).find(|kind| kind.name == name).ok_or_else(|| {
+        KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
             let names: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
-            format!("unknown terminal {name:?}: expected one of {}, background", names.join(", "))
+            format!(
+                "unknown terminal {name:?}: expected one of {}, background, or a command with {{command}}",
+                names.join(", ")
+            )
         })
+    }
+
+    /// The characters that this terminal would take for its own syntax in a path.
+    pub fn special_characters(&self) -> &'static str {
+        if self.name == WINDOWS_TERMINAL { ";&|<>^%\"" } else { "" }
     }
 }

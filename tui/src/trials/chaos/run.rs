@@ -519,7 +519,7 @@ impl<'a> Rounds<'a> {
                     if !started.insert(name) {
                         return Err(format!("{name} does not start"));
                     }
-                    directory.start(node, directory.terminal_of_others().as_ref())?;
+                    directory.start_beside_others(node)?;
                 }
             }
             Ok(seen)

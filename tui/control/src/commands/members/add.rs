@@ -278,7 +278,7 @@ impl OwnNode {
     }
 
     async fn start_process(&self) -> Result<Started, String> {
-        let started = self.directory.start(&self.node, self.directory.terminal_of_others().as_ref())?;
+        let started = self.directory.start_beside_others(&self.node)?;
         ready::one(&self.directory, &self.node, &started).await?;
         Ok(started)
     }

@@ -1,0 +1,415 @@
+//! Finds a running terminal, and runs its commands from the table in [`terminals`](super::terminals).
+
+use std::{
+    io::{self, Read as _, Seek as _},
+    os::unix::process::CommandExt as _,
+    process::{Child, Command, Stdio},
+    sync::MutexGuard,
+    thread,
+    time::{Duration, Instant},
+};
+
+use raftdeck_shared::system;
+use serde::{Deserialize, Serialize};
+
+use super::terminals::{Address, KINDS, Kind, OWN_TMUX, Opening, Sign, TEMPLATE};
+use crate::{terminal_input, text::shell_line};
+
+/// How long a terminal may take to open a tab. A graphical one may have to start first.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A running terminal, and what is opened in it for a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terminal {
+    #[serde(with = "by_name")]
+    kind: &'static Kind,
+    shape: Shape,
+    /// Empty where there is only one.
+    address: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Shape {
+    Tab,
+    Pane,
+}
+
+/// The values for the placeholders of a command.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Values<'a> {
+    pub(super) name: &'a str,
+    pub(super) command: &'a [String],
+    pub(super) id: &'a str,
+}
+
+type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+impl Terminal {
+    /// Returns the terminal for new tabs or panes. That is the named one, or else the first of the table that this program runs
+    /// in. Without a `shape`, only tmux is looked for. `notes` gets the reasons why a terminal was passed over.
+    pub fn find(
+        named: Option<&str>,
+        shape: Option<Shape>,
+        cluster_id: &str,
+        env: Environment<'_>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Terminal>, String> {
+        let new = |kind| Terminal::new(kind, shape.unwrap_or(Shape::Tab), cluster_id, env);
+        match named {
+            Some("background") => return Ok(None),
+            Some(template) if template.contains("{command}") || template.contains("{line}") => {
+                let terminal = Terminal { kind: &TEMPLATE, shape: Shape::Tab, address: template.to_owned() };
+                terminal.words(template, Values::default())?;
+                return Ok(Some(terminal));
+            }
+            Some(name) => {
+                let terminal = new(Kind::named(name)?);
+                terminal.probe().map_err(|why| format!("{name} cannot be used: {why}"))?;
+                return Ok(Some(terminal));
+            }
+            None => {}
+        }
+        let kinds = if shape.is_some() { &KINDS[..] } else { &KINDS[..1] };
+        for kind in kinds {
+            let passed_over = match kind.sign {
+                Sign::Variable(variable) if env(variable).is_some() => format!("{variable} is set, but {}", kind.name),
+                Sign::Ancestor(program) if has_ancestor(program) => kind.name.to_owned(),
+                Sign::Variable(_) | Sign::Ancestor(_) => continue,
+                Sign::Unneeded => String::new(),
+            };
+            let terminal = new(kind);
+            let Err(why) = terminal.probe() else { return Ok(Some(terminal)) };
+            notes.push(match kind.sign {
+                Sign::Unneeded => format!("no terminal for tabs, and {why}: the nodes run in the background"),
+                Sign::Variable(_) | Sign::Ancestor(_) => format!("{passed_over} cannot be used: {why}"),
+            });
+        }
+        Ok(None)
+    }
+
+    fn new(kind: &'static Kind, shape: Shape, cluster_id: &str, env: Environment<'_>) -> Terminal {
+        let value = |variable| env(variable).unwrap_or_default();
+        let address = match kind.address {
+            Address::Implied | Address::Template => String::new(),
+            Address::Own => format!("raftdeck-{cluster_id}"),
+            Address::Variable(variable) => value(variable),
+            Address::Word(variable) => value(variable).split(',').next().unwrap_or_default().to_owned(),
+        };
+        Terminal { kind, shape, address }
+    }
+
+    /// Fails if the terminal does not answer, or cannot open this shape.
+    fn probe(&self) -> Result<(), String> {
+        if self.shape == Shape::Pane && self.kind.pane.is_none() {
+            return Err("it has tabs, but no panes".into());
+        }
+        let Some(probe) = self.kind.probe else { return Ok(()) };
+        self.run(probe, Values::default()).map_err(|why| match self.kind.minimum_version {
+            Some(version) => format!("expected a running {} {version} or newer ({why})", self.kind.name),
+            None => why,
+        })
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.kind.name
+    }
+
+    pub(super) fn shape(&self) -> Shape {
+        self.shape
+    }
+
+    pub(super) fn with_shape(self, shape: Shape) -> Terminal {
+        Terminal { shape, ..self }
+    }
+
+    pub(super) fn id_variable(&self) -> Option<&'static str> {
+        self.kind.id_variable
+    }
+
+    /// Whether this is a tmux that is started for the cluster, so that nobody sees it yet.
+    pub fn is_own_tmux(&self) -> bool {
+        *self.kind == OWN_TMUX
+    }
+
+    /// Returns the command that shows the tabs, if the operator does not see them already.
+    pub fn attach(&self) -> Option<String> {
+        self.is_own_tmux().then(|| format!("tmux -L {} attach", self.address))
+    }
+
+    fn opening(&self) -> &'static Opening {
+        match (self.shape, &self.kind.pane) {
+            (Shape::Pane, Some(pane)) => pane,
+            _ => &self.kind.tab,
+        }
+    }
+
+    /// The alternative commands that open a tab or pane.
+    fn open_commands(&self) -> Vec<&str> {
+        match self.kind.address {
+            Address::Template => vec![&self.address],
+            _ => self.opening().open.to_vec(),
+        }
+    }
+
+    /// Opens a tab or pane with a command in it, and waits until `opened` finds that command running.
+    pub(super) fn open<T>(&self, values: Values<'_>, opened: impl Fn() -> Option<T>) -> Result<T, String> {
+        let mut failures = Vec::new();
+        for command in self.open_commands() {
+            match self.open_with(command, values, &opened) {
+                Ok(Some(found)) => return Ok(found),
+                Ok(None) => return Err(format!("{} opened no tab within {} s", self.name(), OPEN_TIMEOUT.as_secs())),
+                Err(why) => failures.push(why),
+            }
+        }
+        Err(failures.join("; "))
+    }
+
+    /// Returns `None` after the timeout. The command need not end, because it may become the terminal itself.
+    fn open_with<T>(
+        &self,
+        command: &str,
+        values: Values<'_>,
+        opened: impl Fn() -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        let mut call = self.call(command, values)?;
+        let deadline = Instant::now() + OPEN_TIMEOUT;
+        loop {
+            let found = opened();
+            if found.is_some() || Instant::now() > deadline {
+                call.leave();
+                return Ok(found);
+            }
+            call.check()?;
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Runs the commands that follow the opening of a tab.
+    pub(super) fn arrange(&self, values: Values<'_>) {
+        for command in self.opening().then {
+            // With an empty id, a command would act on the user's current tab.
+            if self.words(command, values).is_ok_and(|words| !words.iter().any(String::is_empty)) {
+                let _ = self.run(command, values); // An older version may lack an option.
+            }
+        }
+    }
+
+    /// Returns the command lines that open and arrange a tab. `is_first`: there is no session with tabs yet.
+    pub(super) fn plan(&self, values: Values<'_>, is_first: bool) -> Result<Vec<Vec<String>>, String> {
+        let alternatives = self.open_commands();
+        let open = if is_first && self.is_own_tmux() { alternatives.last() } else { alternatives.first() };
+        open.into_iter().chain(self.opening().then).map(|command| self.words(command, values)).collect()
+    }
+
+    pub(super) fn focus(&self, values: Values<'_>) -> Result<(), String> {
+        if self.kind.focus.is_empty() {
+            return Err(format!(
+                "{} cannot switch tabs on request; select the tab {} yourself",
+                self.name(),
+                values.name
+            ));
+        }
+        self.kind.focus.iter().try_for_each(|command| self.run(command, values))
+    }
+
+    /// Returns the words of a command, with its placeholders filled in.
+    fn words(&self, command: &str, values: Values<'_>) -> Result<Vec<String>, String> {
+        let special = self.kind.special_characters();
+        if let Some(path) = values.command.iter().find(|word| word.contains(|letter| special.contains(letter))) {
+            return Err(format!("{} cannot run a command with one of {special} in a path: {path}", self.name()));
+        }
+        let template = format!("{} {command}", self.kind.program);
+        let template = shlex::split(&template).ok_or_else(|| format!("a quote is not closed in {command:?}"))?;
+        let line = shell_line(values.command);
+        let caller = self.kind.id_variable.and_then(|variable| std::env::var(variable).ok()).unwrap_or_default();
+        let placeholders = [
+            ("{name}", values.name),
+            ("{line}", &line),
+            ("{at}", &self.address),
+            ("{id}", values.id),
+            ("{caller}", &caller),
+        ];
+        let mut words = Vec::new();
+        for word in template {
+            if word == "{command}" {
+                words.extend_from_slice(values.command);
+            } else if word.contains("{command}") {
+                return Err(format!("{{command}} must be a word of its own; within {word:?}, use {{line}}"));
+            } else {
+                // What is filled in is not searched for another placeholder.
+                words.push(match placeholders.iter().find(|(placeholder, _)| word.contains(placeholder)) {
+                    Some((placeholder, value)) => word.replace(placeholder, value),
+                    None => word,
+                });
+            }
+        }
+        Ok(words)
+    }
+
+    fn run(&self, command: &str, values: Values<'_>) -> Result<(), String> {
+        let mut call = self.call(command, values)?;
+        let _ = call.child.wait(); // The check has the result.
+        call.check()
+    }
+
+    fn call(&self, command: &str, values: Values<'_>) -> Result<Call, String> {
+        let words = self.words(command, values)?;
+        let (program, arguments) = words.split_first().ok_or("the command for the terminal is empty")?;
+        let cannot_run = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => format!("{program} is not installed"),
+            _ => format!("cannot run {program}: {error}"),
+        };
+        let mut command = Command::new(program);
+        // Without TMUX, tmux does not take a new session for a nested one.
+        command.args(arguments).env_remove("TMUX");
+        if let Address::Variable(variable) = self.kind.address
+            && !self.address.is_empty()
+        {
+            command.env(variable, &self.address);
+        }
+        // Without a socket, kitty replies through the terminal, where the console would take the reply for keys.
+        let reads_terminal = self.kind.name == "kitty" && self.address.is_empty();
+        if !reads_terminal {
+            // The program may become a new terminal, which Ctrl-C in this one must not end.
+            command.process_group(0);
+        } else if std::env::var_os(terminal_input::TAKEN_VARIABLE).is_some() {
+            return Err("kitty has no socket: set listen_on in kitty.conf, or run this command in a shell".into());
+        }
+        let input = reads_terminal.then(terminal_input::lock);
+        // A new terminal outlives this process, and would fail to write to a pipe.
+        let errors = tempfile::tempfile().map_err(|error| format!("cannot create a temporary file: {error}"))?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.try_clone().map_err(cannot_run)?);
+        let child = command.spawn().map_err(cannot_run)?;
+        Ok(Call { program: program.clone(), child, errors, input })
+    }
+}
+
+/// A running command of a terminal.
+struct Call {
+    program: String,
+    child: Child,
+    errors: std::fs::File,
+    /// Held if the command reads the input of this process's terminal.
+    input: Option<MutexGuard<'static, ()>>,
+}
+
+impl Call {
+    /// Fails with the command's first line of errors if it has ended without success.
+    fn check(&mut self) -> Result<(), String> {
+        let status = match self.child.try_wait() {
+            Ok(Some(status)) if !status.success() => status,
+            _ => return Ok(()),
+        };
+        let mut errors = Vec::new();
+        let _ = self.errors.rewind().and_then(|()| self.errors.read_to_end(&mut errors)); // The status is a reason too.
+        let errors = String::from_utf8_lossy(&errors);
+        let reason = errors.lines().map(str::trim).find(|line| !line.is_empty());
+        Err(format!("{}: {}", self.program, reason.map_or_else(|| status.to_string(), str::to_owned)))
+    }
+
+    /// Lets the command run on. One that reads the terminal must get its reply first.
+    fn leave(self) {
+        let Call { mut child, input, .. } = self;
+        if input.is_some() {
+            let _ = child.wait();
+        } else {
+            thread::spawn(move || child.wait());
+        }
+    }
+}
+
+fn has_ancestor(program: &str) -> bool {
+    system::ancestors().into_iter().any(|pid| system::program(pid).as_deref() == Some(program))
+}
+
+/// Stores a row of the table as its name.
+mod by_name {
+    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
+
+    use super::{Kind, TEMPLATE};
+
+    pub(super) fn serialize<S: Serializer>(kind: &&Kind, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(kind.name)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&'static Kind, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        if name == TEMPLATE.name { Ok(&TEMPLATE) } else { Kind::named(&name).map_err(D::Error::custom) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planned(terminal: &Terminal, path: &str) -> Result<Vec<String>, String> {
+        let command = ["raftdeck".to_owned(), path.to_owned()];
+        Ok(terminal.plan(Values { name: "n1", command: &command, id: "7" }, false)?.remove(0))
+    }
+
+    fn named(name: &str) -> Result<Terminal, String> {
+        Ok(Terminal::find(Some(name), None, "x", &|_| None, &mut Vec::new())?.unwrap())
+    }
+
+    #[test]
+    fn a_variable_of_an_ended_terminal_is_reported_and_skipped() {
+        let env = |name: &str| (name == "TMUX").then(|| "/nonexistent/socket,1,0".to_owned());
+        let mut notes = Vec::new();
+        let found = Terminal::find(None, None, "x", &env, &mut notes).unwrap();
+        assert_eq!(found, None, "no tabs were requested");
+        assert_eq!(notes.len(), 1);
+        assert!(notes[0].starts_with("TMUX is set, but tmux cannot be used: tmux"), "{notes:?}");
+        let error = Terminal::find(Some("tmux"), None, "x", &env, &mut notes).unwrap_err();
+        assert!(error.starts_with("tmux cannot be used: tmux"), "{error}");
+        assert_eq!(Terminal::find(Some("background"), Some(Shape::Tab), "x", &env, &mut notes), Ok(None));
+        assert_eq!(Terminal::find(None, None, "x", &|_| None, &mut notes), Ok(None));
+        assert_eq!(notes.len(), 1, "{notes:?}");
+    }
+
+    #[test]
+    fn every_terminal_gets_a_path_with_spaces_and_placeholders_unchanged() {
+        let path = "/my {id}/n1";
+        for kind in &KINDS {
+            for shape in [Shape::Tab, Shape::Pane] {
+                let terminal = Terminal { kind, shape, address: "AT".into() };
+                let words = planned(&terminal, path).unwrap();
+                let expected = if kind.name == "iterm2" { "raftdeck '/my {id}/n1'" } else { path };
+                assert!(words.iter().any(|word| word == expected), "{words:?}");
+                assert_eq!(
+                    serde_json::from_str::<Terminal>(&serde_json::to_string(&terminal).unwrap()).unwrap(),
+                    terminal
+                );
+            }
+            assert_eq!(kind.focus.is_empty(), kind.id_variable.is_none(), "{}", kind.name);
+        }
+    }
+
+    #[test]
+    fn a_path_that_windows_would_split_is_refused() {
+        let terminal =
+            Terminal { kind: Kind::named("windows-terminal").unwrap(), shape: Shape::Tab, address: "D".into() };
+        assert!(planned(&terminal, "/a&b/n1").unwrap_err().ends_with("in a path: /a&b/n1"));
+    }
+
+    #[test]
+    fn a_template_is_split_into_words_and_its_mistakes_are_named() {
+        let foot = named("foot --title 'node {name}' {command}").unwrap();
+        assert_eq!(planned(&foot, "/a b").unwrap(), ["foot", "--title", "node n1", "raftdeck", "/a b"]);
+        assert_eq!(planned(&named("tilix -e {line}").unwrap(), "/a b").unwrap(), ["tilix", "-e", "raftdeck '/a b'"]);
+        assert!(named("foot '{command}").unwrap_err().starts_with("a quote is not closed"));
+        assert!(named("foot --run={command}").unwrap_err().ends_with("use {line}"));
+        assert!(named("foot").unwrap_err().ends_with("background, or a command with {command}"));
+    }
+
+    #[test]
+    fn a_terminal_says_what_it_cannot_do() {
+        let refusal = Terminal::find(Some("konsole"), Some(Shape::Pane), "x", &|_| None, &mut Vec::new());
+        assert_eq!(refusal.unwrap_err(), "konsole cannot be used: it has tabs, but no panes");
+        let konsole = Terminal::new(Kind::named("konsole").unwrap(), Shape::Tab, "x", &|_| None);
+        let refusal = konsole.focus(Values { name: "n2", ..Values::default() }).unwrap_err();
+        assert_eq!(refusal, "konsole cannot switch tabs on request; select the tab n2 yourself");
+    }
+}
