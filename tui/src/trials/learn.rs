@@ -145,7 +145,9 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
             .field("minutes", entry.lesson.minutes().to_string())
             .field("runs_on", entry.runs_on())
     };
-    let sections = library::sections()?;
+    let mut sections = library::sections()?;
+    // The course is printed last, so that it stays on a small screen.
+    sections.rotate_left(1);
     out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
         // The sections are parts of one table, so that their columns line up.
         let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));

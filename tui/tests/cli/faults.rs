@@ -47,7 +47,7 @@ async fn each_fault_is_injected_on_the_affected_node() {
     let what = "delay 50 ms, jitter up to 10 ms, loss 10 %, duplicates 0.5 %, reordering 100 %";
     let output =
         call("link n1 n2 --delay 50ms --jitter 10ms --loss 10% --duplicate 0.5% --reorder 100% --for 30s").await;
-    let line = |link: &str, id: &str| format!("{link}: {what} for 30s (`raftdeck heal {id}` ends it sooner)");
+    let line = |link: &str, id: &str| format!("{link}: {what} for 30s (`heal {id}` ends it sooner)");
     assert_eq!(output, ok(&[line("n1 -> n2", "n1:1"), line("n2 -> n1", "n2:1")].join("\n")));
     assert_eq!(injected(&nodes), [vec![link_fault(2)], vec![link_fault(1)], vec![]]);
 
@@ -72,7 +72,7 @@ async fn each_fault_is_injected_on_the_affected_node() {
         ("pause-node n2", Kind::Pause(PauseFault {}), "frozen"),
         ("clock n2 --offset -30s", Kind::Clock(ClockFault { offset_ms: -30_000 }), "clock 30 s behind"),
     ] {
-        assert_eq!(call(words).await, ok(&format!("n2: {line} for 1m (`raftdeck heal n2:1` ends it sooner)")));
+        assert_eq!(call(words).await, ok(&format!("n2: {line} for 1m (`heal n2:1` ends it sooner)")));
         assert_eq!(injected(&nodes), [vec![], vec![kind], vec![]]);
     }
 

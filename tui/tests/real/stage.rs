@@ -80,11 +80,15 @@ impl Stage {
 
     /// Selects a node, and presses a key.
     fn on(&self, node: &str, key: &str) {
-        // The cursor visits the cards row by row.
-        let cards: &[&str] =
-            if self.cluster.file.nodes.len() == 3 { &["n1", "n3", "n2"] } else { &["n1", "n5", "n2", "n4", "n3"] };
-        let steps = vec!["Down"; cards.iter().position(|card| *card == node).unwrap()];
-        self.terminal.keys(&[&["g"], &steps[..], &[key]].concat());
+        // The cards stand clockwise, with n1 at the top.
+        let arrows: &[&str] = match (self.cluster.file.nodes.len(), node) {
+            (_, "n1") => &[],
+            (_, "n2") => &["Right", "Right"],
+            (3, "n3") | (5, "n5") => &["Left", "Left"],
+            (_, "n3") => &["Right", "Right", "Down"],
+            _ => &["Left", "Left", "Down"],
+        };
+        self.terminal.keys(&[&["g"], arrows, &[key]].concat());
     }
 
     #[track_caller]

@@ -156,7 +156,7 @@ fn parse(text: &str, name: &str) -> Config {
         let is_newer = matches!(binding.when, When::List(_) | When::Lists)
             || matches!(
                 binding.name,
-                "admin" | "problems" | "slow-replay" | "timeout" | "stage" | "picture" | "matrix" | "message"
+                "admin" | "problems" | "slow-replay" | "timeout" | "stage" | "picture" | "matrix" | "message" | "votes"
             );
         is_newer && known.iter().all(|(name, _)| name.get_ref() != binding.name)
     };

@@ -22,7 +22,8 @@ pub(crate) enum End {
 
 pub(crate) async fn finish(mut model: Model, mut inbox: mpsc::Receiver<Msg>, end: End) {
     leaving::begin(&mut model);
-    if end == End::Forced
+    // A restart that outlived a throwaway cluster would leave a node behind.
+    if (end == End::Forced || model.is_throwaway)
         && leaving::has_uninterruptible(&model)
         && let Ok(mut interrupt) = signal(SignalKind::interrupt())
     {

@@ -30,7 +30,7 @@ use ratatui::{
     backend::{Backend as _, CrosstermBackend},
     layout::Rect,
 };
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::process::{Signal, kill_current_process_group};
 
 use super::{frame::FrameWriter, simulator};
 
@@ -107,7 +107,8 @@ impl Screen {
     /// the process has been continued.
     pub(crate) fn suspend(&mut self) -> io::Result<()> {
         leave();
-        kill_process(getpid(), Signal::TSTP)?;
+        // The shell takes the terminal back only when a script that has started the console stops too.
+        kill_current_process_group(Signal::TSTP)?;
         Ok(())
     }
 

@@ -269,7 +269,7 @@ const TABLE: &[Binding] = &[
     row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the overview and the picture of the cluster")
         .footer("picture"),
     row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),
-    row(MESSAGES, "picture", &["tab"], Action::Picture, "the picture of the cluster").footer("picture"),
+    row(MESSAGES, "picture", &["v", "tab"], Action::Picture, "the picture of the cluster").footer("picture"),
     row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
     row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
     row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
@@ -290,14 +290,26 @@ const TABLE: &[Binding] = &[
     row(ANY, "down", &["down", "j"], Action::Down, "move down; in Events: scroll forward"),
     row(ANY, "left", &["left", "h"], Action::Left, "older log entries; 100 ms back while paused"),
     row(ANY, "right", &["right", "l"], Action::Right, "newer log entries; 100 ms forward while paused"),
-    row(ANY, "page-up", &["pgup", "ctrl-u"], Action::PageUp, "back by ten lines or twenty log entries"),
-    row(ANY, "page-down", &["pgdn", "ctrl-d"], Action::PageDown, "forward by ten lines or twenty log entries"),
+    row(
+        ANY,
+        "page-up",
+        &["pgup", "ctrl-u"],
+        Action::PageUp,
+        "back by ten lines or twenty log entries; in slow motion, one event",
+    ),
+    row(
+        ANY,
+        "page-down",
+        &["pgdn", "ctrl-d"],
+        Action::PageDown,
+        "forward by ten lines or twenty log entries; in slow motion, one step",
+    ),
     row(ANY, "oldest", &["g", "home"], Action::Oldest, "go to the first or oldest"),
     row(ANY, "newest", &["G", "end"], Action::Newest, "go to the last or newest, and follow"),
     row(EVENTS, "every", &["e"], Action::Every, "Events: only the important ones, or all").footer("every"),
     row(MESSAGES, "appends", &["a"], Action::Hide(Hidden::Appends), "hide or show appends and commits")
         .footer("appends"),
-    row(MESSAGES, "votes", &["v"], Action::Hide(Hidden::Votes), "hide or show votes").footer("votes"),
+    row(MESSAGES, "votes", &["V"], Action::Hide(Hidden::Votes), "hide or show votes").footer("votes"),
     row(MESSAGES, "work", &["w"], Action::Hide(Hidden::Jobs), "hide or show job events").footer("work"),
     row(
         ANY,
@@ -359,7 +371,7 @@ const TABLE: &[Binding] = &[
     ),
     row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
     row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
-    row(ANY, "pause", &["p"], Action::Pause, "pause and play: the screen, or the clock of a cluster in slow motion")
+    row(ANY, "pause", &["p"], Action::Pause, "stop and run: the clock in slow motion, or else the screen")
         .footer("pause"),
     row(ANY, "slow-replay", &["E"], Action::SlowReplay, "replay the last election or fault slowly, in the picture"),
     row(
@@ -371,17 +383,25 @@ const TABLE: &[Binding] = &[
     )
     .footer("timeout"),
     row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),
-    row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture"),
+    row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture")
+        .footer("message"),
     row(CLUSTER, "drop-message", &["d"], Action::DropMessage, "in slow motion: drop the opened message"),
     row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),
     row(ANY, "step-back", &[","], Action::Step(Direction::Back), "100 ms back"),
-    row(ANY, "step-on", &["."], Action::Step(Direction::Forward), "100 ms forward"),
+    row(
+        ANY,
+        "step-on",
+        &["."],
+        Action::Step(Direction::Forward),
+        "100 ms forward; in slow motion, run the clock that long",
+    ),
     row(ANY, "event-back", &["["], Action::Event(Direction::Back), "previous event"),
-    row(ANY, "event-on", &["]"], Action::Event(Direction::Forward), "next event; in slow motion, run the clock to it"),
+    row(ANY, "event-on", &["]"], Action::Event(Direction::Forward), "next event; in slow motion, run the clock to it")
+        .footer("step"),
     row(ANY, "jump-back", &["{"], Action::Jump(Direction::Back), "previous fault or election"),
     row(ANY, "jump-on", &["}"], Action::Jump(Direction::Forward), "next fault or election"),
-    row(ANY, "slower", &["-"], Action::Slower, "play slower"),
-    row(ANY, "faster", &["+", "="], Action::Faster, "play faster"),
+    row(ANY, "slower", &["-"], Action::Slower, "play slower").footer("slower"),
+    row(ANY, "faster", &["+", "="], Action::Faster, "play faster").footer("faster"),
     row(ANY, "record", &["R"], Action::Record, "start or stop recording to a file"),
     row(ANY, "dump", &["S"], Action::Dump, "save this screen as text, ANSI and SVG"),
     row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, the content of a page, or the last command")

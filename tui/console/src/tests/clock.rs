@@ -1,5 +1,8 @@
 //! The clock of a cluster in slow motion: who may set it, and what keys, sentences and lessons make of it.
 
+use std::collections::BTreeSet;
+
+use crossterm::event::KeyCode;
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part};
 use raftdeck_shared::wire::{
     ClusterClock, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage, observation::What,
@@ -136,4 +139,82 @@ fn time_stands_while_a_page_of_a_lesson_is_read() {
         console.keys(" ");
         assert_eq!(speed(&console.tell(Body::Lesson(News::Acts("crash n2".into(), ActionKind::Kill)))), Some(100));
     }
+}
+
+#[test]
+fn a_small_step_and_a_clicker_run_the_clock_and_stay_in_the_present() {
+    let mut console = slow_motion();
+    assert_eq!(speed(&console.keys("p.")), Some(100));
+    assert_eq!(wait(&mut console, 110), Some(0));
+    assert_eq!(speed(&console.press(KeyCode::PageDown)), Some(100));
+    assert_eq!(wait(&mut console, 3_000), None);
+    restart(&mut console, 5);
+    assert_eq!(wait(&mut console, 50), Some(0));
+    assert!(console.model.playback.is_none());
+
+    console.press(KeyCode::PageUp);
+    assert!(console.model.playback.is_some());
+    while console.model.playback.is_some() {
+        assert_eq!(speed(&console.press(KeyCode::PageDown)), None);
+        console.run_ms += 1;
+        assert!(console.run_ms < 3_200, "the clicker does not return to the present");
+    }
+}
+
+#[test]
+fn the_help_has_every_key_of_the_footer_and_those_of_the_clock() {
+    let mut console = slow_motion();
+    let footer = console.draw(80, 24).lines().last().unwrap().to_owned();
+    assert!(footer.starts_with(" p stop  ] step  K kill  x cut  s submit") && footer.contains("? help"), "{footer}");
+    console.keys("?");
+    let help = console.draw(80, 24);
+    for label in ["p", "]", "K r", "x H", "s", "space", "- +", "i", "v", "c", ":"] {
+        assert!(help.contains(&format!("│ {label}  ")), "{label}:\n{help}");
+    }
+    assert!(help.contains("or without a quorum"), "{help}");
+}
+
+#[test]
+fn a_throwaway_cluster_does_not_wait_for_a_submit_that_the_stopped_clock_holds() {
+    let mut console = slow_motion();
+    console.keys("ps");
+    assert!(!console.model.pending.is_empty());
+    assert!(console.keys("q").contains(&Effect::Quit));
+}
+
+#[test]
+fn arrows_select_the_neighbour_in_their_direction_and_reach_every_card() {
+    const ARROWS: [KeyCode; 4] = [KeyCode::Left, KeyCode::Right, KeyCode::Up, KeyCode::Down];
+    for (columns, rows) in [(80, 24), (120, 40), (200, 60)] {
+        for nodes in 1..=9 {
+            let mut console = TestConsole::new(nodes);
+            for id in 1..=nodes {
+                console.snapshot(NodeStatus { message_delay_ms: 400, voters: (1..=nodes).collect(), ..status(id) });
+            }
+            console.draw(columns, rows);
+            assert_eq!(console.model.last_frame.cards.len(), nodes as usize);
+            let mut after = |from: usize, arrow| {
+                console.model.cursor = from;
+                console.press(arrow);
+                console.model.cursor
+            };
+            if nodes == 5 {
+                assert_eq!([after(3, KeyCode::Right), after(2, KeyCode::Up), after(4, KeyCode::Down)], [2, 1, 3]);
+            }
+            let mut reached = BTreeSet::from([0]);
+            for _ in 0..nodes {
+                for from in reached.clone() {
+                    reached.extend(ARROWS.map(|arrow| after(from, arrow)));
+                }
+            }
+            assert_eq!(reached.len(), nodes as usize, "{nodes} nodes at {columns}x{rows}");
+        }
+    }
+}
+
+#[test]
+fn a_marked_card_keeps_the_cursor() {
+    let mut console = slow_motion();
+    console.keys(" ");
+    assert!(console.draw(80, 24).contains("▶■n1 follower"));
 }

@@ -1,6 +1,6 @@
 //! How a newcomer finds the way: the bar, the help, messages, and a demo without questions.
 
-use crossterm::event::KeyCode;
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_control::submission::{Step, Told};
 use raftdeck_shared::wire;
 
@@ -25,7 +25,7 @@ fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
         assert_eq!(SECTIONS.iter().filter(|section| section.tabs.contains(&Tab::View(view))).count(), 1);
         assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues\n"));
 
-        console.press(if view == View::Messages { KeyCode::Tab } else { KeyCode::Char('v') });
+        console.keys("v");
         assert_eq!(console.model.tab(), Tab::Picture, "from {view:?}");
         console.keys("1");
         assert!(console.model.is_overview());
@@ -130,4 +130,26 @@ fn six_nodes_have_frames_and_down_never_moves_up() {
         console.press(KeyCode::Down);
     }
     assert!(rows.is_sorted() && rows[0] < rows[7], "{rows:?}");
+}
+
+#[test]
+fn escape_and_a_quick_second_key_both_count() {
+    let mut console = TestConsole::healthy();
+    console.keys("?");
+    console.tell(Body::Key(KeyEvent::new(KeyCode::Char('4'), KeyModifiers::ALT)));
+    assert_eq!((console.model.dialog, console.model.view), (None, View::Jobs));
+}
+
+#[test]
+fn a_new_cluster_has_not_lost_its_quorum() {
+    let mut console = TestConsole::new(3);
+    for id in [1, 2] {
+        let role = wire::Role::Follower.into();
+        let new =
+            wire::NodeStatus { node: id, name: format!("n{id}"), role, voters: vec![1, 2, 3], ..Default::default() };
+        console.snapshot(wire::NodeStatus { message_delay_ms: 400, cluster_id: "demo-5".into(), ..new });
+    }
+    let screen = console.draw(80, 24);
+    let header = screen.lines().next().unwrap();
+    assert!(header.contains("no leader yet") && !header.contains("LOST"), "{header}");
 }

@@ -76,8 +76,8 @@ fn a_vote_request_counts_as_lost_after_a_second_without_an_answer() {
     // The answer of n4 arrives late.
     election().into_iter().filter(|o| o.node == 4).for_each(|o| console.observe(o));
     assert_eq!(lost(&console), both[1..]);
-    console.keys("v");
-    assert_eq!(lost(&console), [] as [&str; 0], "`v` hides them with the votes");
+    console.keys("V");
+    assert_eq!(lost(&console), [] as [&str; 0], "`V` hides them with the votes");
 }
 
 #[test]

@@ -42,6 +42,7 @@ pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Effect> {
 }
 
 fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
+    let action = picture::as_clicker(model, action);
     let row = model.keys.rows.iter().find(|row| row.binding.action == action);
     if let Some(row) = row.filter(|_| action.changes_cluster(&model.verbs)) {
         if model.read_only {
@@ -131,7 +132,8 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Reverse => model.order.reversed = !model.order.reversed,
         Action::DropMessage => return clock::drop_message(model),
         Action::Pause if model.keys_set_clock() => clock::toggle(model),
-        Action::Event(Direction::Forward) if model.keys_set_clock() => clock::step(model),
+        Action::Event(Direction::Forward) if model.keys_set_clock() => clock::step(model, clock::QUIET_MS),
+        Action::Step(Direction::Forward) if model.keys_set_clock() => clock::step(model, playback::STEP_MS),
         Action::Slower if model.keys_set_clock() => clock::change_speed(model, Direction::Back),
         Action::Faster if model.keys_set_clock() => clock::change_speed(model, Direction::Forward),
         Action::Pause => playback::pause(model),

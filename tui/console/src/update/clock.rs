@@ -27,7 +27,7 @@ const READING_SLOWDOWN: u32 = 8;
 const SETTLING_MS: u64 = 300;
 
 /// More of the cluster's time than the longest election timeout. A step ends after it, and a sentence counts as new again.
-const QUIET_MS: u64 = 7_000;
+pub(super) const QUIET_MS: u64 = 7_000;
 
 const RENEW_EVERY_MS: u64 = 500;
 
@@ -36,10 +36,10 @@ pub(crate) fn toggle(model: &mut Model) {
     take_over(model, if is_stopped { Mode::Running } else { Mode::Stopped });
 }
 
-/// Runs time to the next sentence.
-pub(crate) fn step(model: &mut Model) {
+/// Runs time to the next sentence, but for at most this long.
+pub(crate) fn step(model: &mut Model, limit_ms: u64) {
     let (_, sentence) = model.live.caption(&model.live.overview());
-    take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + QUIET_MS });
+    take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + limit_ms });
 }
 
 pub(crate) fn change_speed(model: &mut Model, way: Direction) {

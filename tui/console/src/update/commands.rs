@@ -273,6 +273,8 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
     let is_report = verb.is_some_and(|verb| verb.changes_cluster() && verb.shown == Shown::Page);
     match outcome {
         Ok(_) if is_shown => {}
+        // The cluster view names an active fault itself, with the key that heals it.
+        Ok(_) if model.view == View::Cluster && verb.is_some_and(|verb| verb.name == lists::nodes::CUT.verb()) => {}
         Ok(_) if text.len() > MESSAGE_BYTES_MAX || is_report => {
             model.notify(Tone::Good, format!("{title} is done; :commands has its output"));
         }

@@ -1,4 +1,5 @@
-//! Quitting while commands change the cluster: the console waits for them, unless the operator abandons them.
+//! Quitting while commands change the cluster: the console waits for them, unless the operator abandons them or the cluster is
+//! deleted anyway.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_control::commands::Runs;
@@ -25,7 +26,7 @@ pub(crate) fn has_uninterruptible(model: &Model) -> bool {
 }
 
 pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
-    if unfinished(model).next().is_none() {
+    if model.is_throwaway || unfinished(model).next().is_none() {
         return vec![Effect::Quit];
     }
     begin(model);
@@ -50,6 +51,9 @@ pub(crate) fn is_over(model: &Model) -> bool {
 /// Says what has become of each change that ran when the console was told to end.
 pub(crate) fn report(model: &Model) -> Vec<String> {
     let Some(Dialog::Leaving(awaited)) = &model.dialog else { return Vec::new() };
+    if model.is_throwaway {
+        return Vec::new();
+    }
     let line = |output: &Output| {
         let Output { title, progress, .. } = output;
         match &output.ended {

@@ -22,7 +22,7 @@ pub(crate) mod targets;
 
 use std::sync::Arc;
 
-use crossterm::event::{KeyCode, KeyEvent, KeyEventKind};
+use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use self::actions::{act, is_elsewhere};
 use crate::{
@@ -158,9 +158,22 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     status.map_or_else(Vec::new, |(status, known)| members::update(model, (slot, is_first), &status, known))
 }
 
+/// A terminal sends Esc and a quick second key as Alt with that key. Returns the second key, unless Alt edits a text with it.
+fn after_escape(model: &Model, event: &KeyEvent) -> Option<KeyEvent> {
+    let edits_words = model.dialog.is_some() && matches!(event.code, KeyCode::Char('b' | 'f' | 'd'));
+    let is_single_byte = matches!(event.code, KeyCode::Char(_) | KeyCode::Tab);
+    let second = KeyEvent::new(event.code, event.modifiers.difference(KeyModifiers::ALT));
+    (event.modifiers.contains(KeyModifiers::ALT) && is_single_byte && !edits_words).then_some(second)
+}
+
 fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if event.kind == KeyEventKind::Release {
         return Vec::new();
+    }
+    if let Some(second) = after_escape(model, event) {
+        let mut effects = key(model, &KeyCode::Esc.into());
+        effects.extend(key(model, &second));
+        return effects;
     }
     model.is_cursor_placed = true;
     match keymap::always(event) {

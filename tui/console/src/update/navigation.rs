@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use raftdeck_shared::ids::Index;
-use raftdeck_types::ordered::Order as _;
 use ratatui::layout::Rect;
 
 use super::{groups, playback, rows};
@@ -28,6 +27,9 @@ use crate::{
         trace::Row,
     },
 };
+
+/// For an arrow key, a distance across its direction counts this many times as much as one along it.
+const ASIDE_WEIGHT: isize = 2;
 
 /// Sets the filter of the view; an empty one shows everything. If the text is not a filter, the last one stays in force.
 pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
@@ -58,7 +60,8 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
         View::Cluster if model.focus == Pane::Groups => {
             return groups::step(model, by).unwrap_or_else(|why| model.notify(Tone::Warn, why));
         }
-        View::Cluster => return move_among_nodes(model, by, |card| (card.y, card.x)),
+        View::Cluster if model.is_stage() && matches!(by, -1 | 1) => return move_among_cards(model, 0, by),
+        View::Cluster => return move_among_nodes(model, by),
         View::Messages => {
             let held = scrolled(&messages::rows(model), model.browse.message, by, |row| row.stamp());
             model.browse.message = held;
@@ -90,19 +93,36 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
     model.browse.rows.insert(view, row);
 }
 
-/// Moves the cursor to another node. In the picture, their order is that of `place`, so the cursor never moves against an arrow.
-fn move_among_nodes(model: &mut Model, by: isize, place: fn(Rect) -> (u16, u16)) {
+/// Moves the cursor through the nodes in their order. In the picture, only those with a card count.
+fn move_among_nodes(model: &mut Model, by: isize) {
     let world = model.shown();
     let mut slots = model.order.of(world, &world.overview());
     if model.is_stage() {
         let cards = &model.last_frame.cards;
-        let place_of = |slot: &Slot| cards.iter().find(|(_, own)| own == slot).map(|(card, _)| place(*card));
-        slots.retain(|slot| world.has_replica(&world.nodes[slot.0]) && (cards.is_empty() || place_of(slot).is_some()));
-        slots.order_by_key(place_of);
+        let is_drawn = |slot: &Slot| cards.is_empty() || cards.iter().any(|(_, own)| own == slot);
+        slots.retain(|slot| world.has_replica(&world.nodes[slot.0]) && is_drawn(slot));
     }
     let at = slots.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
     let to = at.saturating_add_signed(by).min(slots.len().saturating_sub(1));
     model.cursor = slots.get(to).map_or(0, |slot| slot.0);
+}
+
+/// Selects the nearest card of the picture in the direction of an arrow. One of `right` and `down` is 1 or -1, the other is 0.
+fn move_among_cards(model: &mut Model, right: isize, down: isize) {
+    let cards = &model.last_frame.cards;
+    let Some((from, _)) = cards.iter().find(|(_, slot)| slot.0 == model.cursor) else {
+        return move_among_nodes(model, right + down);
+    };
+    let distance = |card: &Rect| {
+        let x = card.x as isize - from.x as isize;
+        // A row is about as high as two columns are wide.
+        let y = 2 * (card.y as isize - from.y as isize);
+        let ahead = x * right + y * down;
+        let aside = (x * down + y * right).abs();
+        (ahead > 0).then_some(ahead + ASIDE_WEIGHT * aside)
+    };
+    let nearest = cards.iter().filter_map(|(card, slot)| Some((distance(card)?, *slot))).min();
+    model.cursor = nearest.map_or(model.cursor, |(_, slot)| slot.0);
 }
 
 /// Moves by rows; in the logs pane, by twice as many entries.
@@ -118,7 +138,7 @@ pub(crate) fn sideways(model: &mut Model, way: Direction) {
     if model.playback.is_some() && (model.view, model.focus) != (View::Cluster, Pane::Logs) {
         playback::step(model, way);
     } else if model.view == View::Cluster && model.focus == Pane::Nodes && model.is_stage() {
-        move_among_nodes(model, if way == Direction::Back { -1 } else { 1 }, |card| (card.x, card.y));
+        move_among_cards(model, if way == Direction::Back { -1 } else { 1 }, 0);
     } else if model.view == View::Cluster {
         horizontal(model, if way == Direction::Back { -1 } else { 1 });
     }

@@ -4,9 +4,10 @@ use raftdeck_shared::wire::SentMessage;
 
 use super::{clock, navigation, playback};
 use crate::{
-    history::{facts::KEPT_MS, replay::Replay},
+    history::{facts::KEPT_MS, replay::Replay, simulation::Stop},
     model::{
         Model, Source,
+        bindings::{Action, Direction},
         clock::Mode,
         view::{Pane, View},
     },
@@ -15,6 +16,22 @@ use crate::{
 
 /// Stands for the election timeout if no node reports one, as a single node does not.
 const ELECTION_TIMEOUT_MS: u64 = 600;
+
+/// A presenter's clicker sends PageDown and PageUp. In the picture of a cluster in slow motion, they step through time.
+pub(super) fn as_clicker(model: &Model, action: Action) -> Action {
+    if !(model.may_set_clock() && model.view == View::Cluster && model.is_stage() && model.focus == Pane::Nodes) {
+        return action;
+    }
+    match action {
+        Action::PageUp => Action::Event(Direction::Back),
+        // A clicker has no key that returns to the present.
+        Action::PageDown if model.playback.is_some() && !playback::is_followed(model, Stop::EVENT, u64::MAX) => {
+            Action::Live
+        }
+        Action::PageDown => Action::Event(Direction::Forward),
+        _ => action,
+    }
+}
 
 pub(crate) fn switch_layout(model: &mut Model) {
     let was_stage = model.is_stage();

@@ -16,7 +16,7 @@ use crate::{
     world::{World, fact::Record},
 };
 
-const STEP_MS: u64 = 100;
+pub(super) const STEP_MS: u64 = 100;
 
 /// About as long as an election at classroom speed.
 const PLAY_TO_MS: u64 = 6_000;

@@ -7,13 +7,13 @@ use crate::{
     lists::{declaration::List, row::Row},
     model::{Model, listing::Part},
     style::{
-        text::{fit, fold},
+        text::{fit, fold, width},
         theme::Tone,
     },
 };
 
 /// Cells of a label, with the spaces around it.
-const LABEL: usize = 14;
+const LABEL_CELLS_MIN: usize = 14;
 
 /// Ends a field of which further lines are left out.
 const MORE: &str = " ...";
@@ -38,8 +38,10 @@ pub(super) fn draw(model: &Model, list: &List, listed: &Row, canvas: Canvas<'_>)
     };
     let mut canvas = canvas.with_frames(Tone::Dim, Tone::Title);
     let mut canvas = canvas.frame("Details", tone, &state);
-    let room = canvas.width().saturating_sub(LABEL);
-    let mut fields = fields(model, list, read.unwrap_or(listed), room, canvas.height());
+    let row = read.unwrap_or(listed);
+    let label_cells = row.fields.iter().map(|(label, ..)| width(label) + 2).fold(LABEL_CELLS_MIN, usize::max);
+    let room = canvas.width().saturating_sub(label_cells);
+    let mut fields = fields(model, list, row, room, canvas.height());
     let leading = fields.partition_point(|field| field.is_leading);
     let left = share(&mut fields[..leading], canvas.height());
     share(&mut fields[leading..], left);
@@ -53,8 +55,10 @@ pub(super) fn draw(model: &Model, list: &List, listed: &Row, canvas: Canvas<'_>)
                 text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
                 text = fit(&text, room.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
             }
-            lines
-                .push(Line::from(vec![skin.span(Tone::Title, fit(&label, LABEL, false)), skin.span(field.tone, text)]));
+            lines.push(Line::from(vec![
+                skin.span(Tone::Title, fit(&label, label_cells, false)),
+                skin.span(field.tone, text),
+            ]));
         }
     }
     canvas.lines(lines);

@@ -126,7 +126,10 @@ fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief
         true => part(2, Tone::Plain, "quorum OK".into()),
         false => part(1, Tone::Bad, format!("quorum LOST ({have} of {of})")),
     };
-    if overview.groups.is_empty() {
+    if overview.groups.is_empty() && overview.term.0 == 0 && !overview.network.has_quorum() {
+        // Before the first election, there was no quorum to lose.
+        parts.push(leads);
+    } else if overview.groups.is_empty() {
         parts.extend([leads, quorum]);
     } else {
         // All that follows the name of the selected group is about it.

@@ -2,17 +2,18 @@
 
 use super::{
     canvas::{Canvas, Line, Span, edited, labelled, window},
-    footer,
+    main_keys::{self, MainKey},
 };
 use crate::{
     model::{
         Model, Palette,
-        bindings::Action,
-        keymap::Row,
         section::Tab,
         view::{Pane, View},
     },
-    style::{text::fit, theme::Tone},
+    style::{
+        text::{fit, width},
+        theme::Tone,
+    },
     update::palette,
 };
 
@@ -28,19 +29,11 @@ const KEY_CELLS: usize = 9;
 const ALL_KEYS_CELLS: usize = 12;
 const NAME_CELLS: usize = 16;
 
-/// The bindings that matter while the past is shown.
-const OF_THE_PAST: [&str; 11] = [
-    "pause",
-    "live",
-    "event-back",
-    "event-on",
-    "jump-back",
-    "jump-on",
-    "step-back",
-    "step-on",
-    "slower",
-    "faster",
-    "slow-replay",
+/// Two keys that belong together share a line, so that the help fits a small screen.
+const PAIRS: [(&str, &str, &str); 3] = [
+    ("kill", "restart", "kill the marked nodes or the selected one; restart them"),
+    ("cut", "heal", "cut them off from the others; heal all faults"),
+    ("slower", "faster", "run the clock slower; faster"),
 ];
 
 /// These fill the list in a place that has few keys of its own.
@@ -52,36 +45,39 @@ pub(super) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     }
     let skin = &model.skin;
     let room = canvas.width().min(WIDTH_MAX).saturating_sub(FRAME_CELLS);
+    let keys = keys(model);
+    let key_cells = keys.iter().map(|key| width(&key.label) + 1).fold(KEY_CELLS, usize::max);
     let explain =
-        |tone, label: &str, text: &str| labelled(skin.span(tone, fit(label, KEY_CELLS, false)), &Span::raw(text), room);
-    let mut lines = Vec::from_iter(keys(model).iter().flat_map(|(key, help)| explain(Tone::Key, key, help)));
+        |tone, label: &str, text: &str| labelled(skin.span(tone, fit(label, key_cells, false)), &Span::raw(text), room);
+    let mut lines = Vec::from_iter(keys.iter().flat_map(|key| explain(Tone::Key, &key.label, &key.help)));
     lines.push(Line::default());
     lines.extend(legend(model).iter().flat_map(|(mark, meaning)| explain(Tone::Title, mark, meaning)));
     canvas.popup(TITLE, WIDTH_MAX, lines.len() + FRAME_ROWS).lines(lines);
 }
 
 /// Returns the main keys of this place, each with what it does.
-fn keys(model: &Model) -> Vec<(String, &str)> {
-    if let Some(lesson) = model.lesson.as_ref().filter(|lesson| !lesson.is_free) {
-        return lesson.keys();
+fn keys(model: &Model) -> Vec<MainKey> {
+    let mut keys = main_keys::list(model);
+    if model.lesson.as_ref().is_some_and(|lesson| !lesson.is_free) {
+        return keys;
     }
-    let mut rows: Vec<&Row> = if model.playback.is_some() {
-        OF_THE_PAST.iter().filter_map(|name| model.keys.named(name)).collect()
-    } else {
-        footer::main_keys(model)
-            .filter(|row| !matches!(row.binding.action, Action::Help | Action::Quit | Action::Pause))
-            .collect()
-    };
-    for row in OF_ANY_PLACE.iter().filter_map(|name| model.keys.named(name)) {
-        if rows.iter().all(|listed| listed.binding.name != row.binding.name) {
-            rows.push(row);
+    keys.retain(|key| !matches!(key.name, "help" | "quit"));
+    for (first, second, help) in PAIRS {
+        let position = |name| keys.iter().position(|key| key.name == name);
+        if let (Some(first), Some(second)) = (position(first), position(second)) {
+            keys[first].label = format!("{} {}", keys[first].label, keys[second].label);
+            keys[first].help = help.to_owned();
+            keys.remove(second);
         }
     }
-    rows.into_iter()
-        .filter(|row| !row.keys.is_empty())
-        .take(KEYS_MAX)
-        .map(|row| (row.label(), row.binding.help))
-        .collect()
+    for row in OF_ANY_PLACE.iter().filter_map(|name| model.keys.named(name)) {
+        if keys.iter().all(|listed| listed.name != row.binding.name) {
+            keys.push(MainKey::of(row, None));
+        }
+    }
+    keys.retain(|key| !key.label.trim().is_empty());
+    keys.truncate(KEYS_MAX);
+    keys
 }
 
 /// Returns the marks of this place, each with its meaning.
@@ -123,6 +119,11 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
     }
 }
 
+/// Pads a text to a column whose last cell stays empty.
+fn column(text: &str, cells: usize) -> String {
+    fit(text, cells - 1, false) + " "
+}
+
 fn draw_search(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let mut canvas = canvas.popup("Keys (type to search, enter runs, esc closes)", WIDTH_MAX, usize::MAX);
@@ -141,7 +142,7 @@ fn draw_search(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
         let when = row.binding.when;
         let help =
             if when.holds(model.place()) { entry.help.clone() } else { format!("in {}: {}", when.name(), entry.help) };
-        let label = fit(&row.labels(), ALL_KEYS_CELLS, false) + &fit(entry.name, NAME_CELLS, false);
+        let label = column(&row.labels(), ALL_KEYS_CELLS) + &column(entry.name, NAME_CELLS);
         lines.extend(labelled(skin.span(Tone::Key, label), &Span::raw(help), canvas.width()));
     }
     if lines.is_empty() {

@@ -25,6 +25,7 @@ mod log_bar;
 mod log_columns;
 mod log_entries;
 mod log_file;
+mod main_keys;
 mod messages;
 mod node_state;
 mod nodes;

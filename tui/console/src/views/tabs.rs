@@ -41,7 +41,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     canvas.line(0, line);
 }
 
-/// Draws the sections, and the line of the scenario that runs.
+/// Draws the sections, and the line of the scenario that runs. A lesson explains itself.
 pub(super) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
     let mut line = Line::default();
     for section in &SECTIONS {
@@ -51,7 +51,7 @@ pub(super) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
     }
     let script = &model.shown().script;
     let room = canvas.width().saturating_sub(line.width() + 4);
-    if !script.is_empty() && room >= SCRIPT_CELLS_MIN {
+    if !script.is_empty() && model.lesson.is_none() && room >= SCRIPT_CELLS_MIN {
         line.push_span(model.skin.span(Tone::You, format!("  > {}", fit(script, room, false).trim_end())));
     }
     canvas.line(0, line);

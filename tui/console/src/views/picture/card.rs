@@ -116,17 +116,22 @@ impl Card<'_> {
     fn name(&self, cells: usize) -> Line<'static> {
         let (model, skin) = (self.model, &self.model.skin);
         let is_selected = self.slot.0 == model.cursor;
-        let mark = match (model.marked.contains(&self.slot), is_selected) {
-            (true, _) => skin.span(Tone::You, skin.glyphs.marked),
-            (false, true) => skin.span(Tone::Focus, skin.glyphs.cursor),
-            (false, false) => Span::raw(" "),
-        };
+        let mut line = Line::default();
+        if is_selected {
+            line.push_span(skin.span(Tone::Focus, skin.glyphs.cursor));
+        }
+        if model.marked.contains(&self.slot) {
+            line.push_span(skin.span(Tone::You, skin.glyphs.marked));
+        } else if !is_selected {
+            line.push_span(" ");
+        }
         let tone = if is_selected || is_lit(model, self.node) {
             Tone::Cursor
         } else {
             self.side_tone().unwrap_or(Tone::Title)
         };
-        Line::from(vec![mark, skin.span(tone, model.shown().short_name(&self.node.name, cells.max(2)))])
+        line.push_span(skin.span(tone, model.shown().short_name(&self.node.name, cells.max(2))));
+        line
     }
 
     fn term(&self) -> Span<'static> {

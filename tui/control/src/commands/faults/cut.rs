@@ -88,11 +88,7 @@ impl SetFaults for Cut {
         let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
         let effect = sides.effect(cluster);
         let links = count(cut.len(), "link");
-        let text = format!(
-            "{links} cut for {} (`raftdeck heal` ends it sooner)\n{}",
-            format_duration(lasts),
-            effect.join("\n")
-        );
+        let text = format!("{links} cut for {} (`heal` ends it sooner)\n{}", format_duration(lasts), effect.join("\n"));
         let json = json!({ "cut": cut, "one_way": self.one_way, "for_ms": ms(lasts), "effect": effect });
         Ok(Outcome::new(&json, text))
     }

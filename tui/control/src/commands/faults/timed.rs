@@ -72,7 +72,7 @@ pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
 
     fn outcome(&self, _: &Cluster, faults: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
         let line = |Set { id, kind: _, what, place }: &Set| {
-            format!("{place}: {what} for {} (`raftdeck heal {id}` ends it sooner)", format_duration(lasts))
+            format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(lasts))
         };
         let text = faults.iter().map(line).collect::<Vec<_>>().join("\n");
         Ok(Outcome::new(&json!({ "faults": faults, "for_ms": ms(lasts) }), text))

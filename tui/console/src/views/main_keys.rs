@@ -1,0 +1,154 @@
+//! The keys that matter most in the current place, in the order of their importance. The footer and the help both show this list.
+
+use crate::{
+    lists::nodes::{KILL, RESTART, TIMEOUT},
+    model::{
+        Model, Source,
+        bindings::{Action, Direction, Place, When},
+        keymap::Row,
+        view::{Pane, View},
+    },
+    world::fact::Slot,
+};
+
+/// With the cluster's clock at hand, these come first.
+const FIRST_WITH_CLOCK: [&str; 6] = ["pause", "event-on", "kill", "restart", "cut", "submit"];
+
+pub(super) struct MainKey {
+    /// The name of its binding; empty for a key of a lesson.
+    pub(super) name: &'static str,
+    pub(super) label: String,
+    /// The word in the footer. A key without one is only in the help.
+    pub(super) word: Option<&'static str>,
+    pub(super) help: String,
+}
+
+impl MainKey {
+    pub(super) fn of(row: &Row, word: Option<&'static str>) -> MainKey {
+        MainKey { name: row.binding.name, label: row.label(), word, help: row.binding.help.to_owned() }
+    }
+}
+
+pub(super) fn list(model: &Model) -> Vec<MainKey> {
+    match &model.lesson {
+        Some(lesson) if !lesson.is_free => {
+            let key = |(label, word): (String, &'static str)| MainKey {
+                name: "",
+                label,
+                word: Some(word),
+                help: word.into(),
+            };
+            lesson.keys().into_iter().map(key).collect()
+        }
+        _ if model.playback.is_some() => of_the_past(model),
+        _ => of_the_present(model),
+    }
+}
+
+/// Whether the picture is shown, and the keys of time act on the cluster.
+pub(super) fn has_clock(model: &Model) -> bool {
+    model.keys_set_clock() && model.view == View::Cluster && model.is_stage()
+}
+
+/// Returns the keys that have a word for the footer, are allowed, and have an effect here.
+fn of_the_present(model: &Model) -> Vec<MainKey> {
+    let place = model.place();
+    let is_main = |Row { binding, keys }: &&Row| {
+        binding.footer.is_some()
+            && !keys.is_empty()
+            && binding.when.holds(place)
+            && has_effect(model, binding.action, place)
+            && model.allows(binding.action)
+    };
+    let mut keys = Vec::from_iter(model.keys.rows.iter().filter(is_main).map(|row| MainKey::of(row, word(model, row))));
+    if has_clock(model) {
+        keys.sort_by_key(|key| FIRST_WITH_CLOCK.iter().position(|name| *name == key.name).unwrap_or(usize::MAX));
+    }
+    keys
+}
+
+/// Returns the word of a key in the footer. The overview and the picture leave their rarer keys to the help.
+fn word(model: &Model, row: &Row) -> Option<&'static str> {
+    let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
+    match row.binding.action {
+        Action::Stage if model.is_stage() => Some("tables"),
+        Action::Palette if model.view == View::Cluster => Some("go to"),
+        Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
+        Action::Mark if model.view == View::Cluster && model.is_stage() => None,
+        Action::Pause if has_clock(model) => Some(if model.is_time_stopped() { "run" } else { "stop" }),
+        // The keys of the clock leave room for only one of these two.
+        Action::OnNodes(operation) if has_clock(model) && operation == if is_selected_up { RESTART } else { KILL } => {
+            None
+        }
+        _ => row.binding.footer,
+    }
+}
+
+/// Some keys work everywhere, but have an effect only in some views.
+fn has_effect(model: &Model, action: Action, place: Place) -> bool {
+    let is_list = When::Lists.holds(place);
+    match action {
+        Action::Open | Action::Filter | Action::NextPane | Action::Zoom
+            if place.view == View::Cluster && model.is_stage() =>
+        {
+            false
+        }
+        Action::Mark => When::Node.holds(place) || place.list.is_some_and(|list| is_list && !list.actions.is_empty()),
+        Action::Open => is_list || matches!(place.view, View::Cluster | View::Messages),
+        Action::Filter if model.is_overview() => model.focus == Pane::Events,
+        Action::Filter => model.filtered().is_some(),
+        Action::NextPane => place.view.lists().count() != 1,
+        Action::Heal | Action::Form(_) => {
+            place.list.is_none()
+                || matches!(
+                    (action, place.view),
+                    (Action::Heal, View::Faults) | (Action::Form(_), View::Jobs | View::Queues)
+                )
+        }
+        // Beside the actions of a list, this would read as a pause of the row.
+        Action::Pause => place.list.is_none(),
+        Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
+        Action::OnNodes(operation) if operation == TIMEOUT => model.is_stage(),
+        Action::Back | Action::Copy => place.view == View::Page,
+        _ => true,
+    }
+}
+
+/// Returns the keys that move through time.
+fn of_the_past(model: &Model) -> Vec<MainKey> {
+    let play = match model.goal() {
+        Some(_) => "stop",
+        None if model.playing() => "pause",
+        None => "play",
+    };
+    let end = match &model.source {
+        Source::Cluster => "live",
+        Source::Recording => "end",
+        Source::Simulation(run) if run.ending.is_none() && model.shown().now.run_ms >= run.upto_ms => "run on",
+        Source::Simulation(_) => "newest",
+    };
+    let one = |name, word| model.keys.named(name).map(|row| MainKey::of(row, Some(word)));
+    let two = |back, on, word, help: &str| {
+        let label = format!("{} {}", model.keys.label(back), model.keys.label(on));
+        Some(MainKey { name: back, label, word: Some(word), help: help.to_owned() })
+    };
+    let of_picture = match model.view {
+        View::Cluster if model.is_stage() => one("message", "message"),
+        View::Cluster => one("stage", "picture"),
+        _ => None,
+    };
+    let keys = [
+        one("pause", play),
+        one("live", end),
+        of_picture,
+        two("event-back", "event-on", "event", "previous and next event"),
+        two("jump-back", "jump-on", "fault", "previous and next fault or election"),
+        two("step-back", "step-on", "100ms", "100 ms back and forward"),
+        two("slower", "faster", "speed", "play slower and faster"),
+        one("slow-replay", "replay"),
+        one("palette", "command"),
+        one("help", "help"),
+        one("quit", "quit"),
+    ];
+    keys.into_iter().flatten().collect()
+}
