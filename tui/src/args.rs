@@ -31,6 +31,9 @@ use crate::{
 pub struct Cli {
     #[command(flatten)]
     pub cluster_args: ClusterArgs,
+    /// Use the demo that is running in another terminal
+    #[arg(long, global = true, help_heading = "Global options")]
+    pub demo: bool,
     /// Print JSON
     #[arg(long, global = true, help_heading = "Global options")]
     pub json: bool,

@@ -23,9 +23,10 @@ use std::process::ExitCode;
 
 use clap::{FromArgMatches as _, error::ErrorKind};
 use raftdeck_control::{
-    cluster::{ClusterArgs, Target},
+    cluster::{ClusterArgs, Target, temporary},
     commands::{Command, Context, Impact, shell},
     failure::Failure,
+    launch::CLUSTER_FILE,
 };
 
 use crate::args::Cli;
@@ -76,7 +77,22 @@ fn apply_context(call: &mut Cli) -> Result<Option<String>, Failure> {
     Ok(read_only)
 }
 
+/// Puts the running demo in the place of the options that name a cluster.
+fn apply_demo(call: &mut Cli) -> Result<(), Failure> {
+    if call.cluster_args != ClusterArgs::default() || call.console_args.context.is_some() {
+        return Err(Failure::Usage(
+            "--demo names a cluster; leave out the other options for clusters and credentials".into(),
+        ));
+    }
+    let file = temporary::running_demo()?.join(CLUSTER_FILE);
+    call.cluster_args = ClusterArgs { cluster: Some(file), ignores_environment: true, ..ClusterArgs::default() };
+    Ok(())
+}
+
 fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
+    if call.demo {
+        apply_demo(&mut call)?;
+    }
     let read_only = apply_context(&mut call)?.or(call.console_args.read_only.then(|| "--read-only".to_owned()));
     let changes_cluster =
         command.filter(|command| command.changes_cluster()).is_some_and(|command| match command.verb.impact {

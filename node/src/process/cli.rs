@@ -209,6 +209,10 @@ fn start_again() -> io::Error {
 }
 
 async fn run_node(run: &Run, given: &[Given]) -> anyhow::Result<()> {
+    if let Some(lock) = env::var_os(system::OWNER_LOCK_VARIABLE) {
+        // The data of a temporary cluster is of no use without its owner, so there is nothing to hand over.
+        system::when_unlocked(lock.into(), || std::process::exit(1));
+    }
     let source = run.which.source(given);
     let stops = signals::listen(Arc::clone(&source.reload))?;
     let (cluster, node) = run.which.load(given)?;

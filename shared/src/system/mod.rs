@@ -12,11 +12,24 @@ mod tests;
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("Raftdeck runs on Linux and macOS");
 
-use std::{env, io};
+use std::{env, fs::File, io, path::PathBuf, thread};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use self::os::*;
+
+/// Names a file that the owner of a temporary node keeps locked. The node ends when the lock is released.
+pub const OWNER_LOCK_VARIABLE: &str = "RAFTDECK_OWNER_LOCK";
+
+/// Calls a function on another thread as soon as no process holds an exclusive lock on a file, or the file is gone.
+pub fn when_unlocked(path: PathBuf, then: impl FnOnce() + Send + 'static) {
+    thread::spawn(move || {
+        if let Ok(file) = File::open(path) {
+            while file.lock_shared().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) {}
+        }
+        then();
+    });
+}
 
 /// Returns these processes and all their descendants, each after its parent.
 pub fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<u32> {

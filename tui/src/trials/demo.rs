@@ -1,48 +1,35 @@
 //! `demo`: a temporary cluster with faults enabled, some jobs a second, one of each other thing, and the console.
 //!
-//! Without a terminal it prints what happens instead. It kills the leader on the way, and fails unless every acknowledged job
-//! ends as it was meant to.
-//!
-//! Invariant: however it ends (done, failed, interrupted), its nodes are stopped and its folder is removed ([`Temporary`]).
+//! Invariant: however it ends (done, failed, interrupted), its nodes are stopped, their tabs are closed and its folder is removed
+//! ([`Temporary`]). After SIGKILL, only the folder is left.
+
+mod narration;
+mod own_tmux;
+mod summary;
 
 use std::{
     io::{self, IsTerminal as _},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_console::{
-    self,
-    io::{settings::ConsoleArgs, streams::EventSender},
-};
+use raftdeck_console::{self, io::settings::ConsoleArgs};
 use raftdeck_control::{
-    cluster::{
-        Target, View,
-        poll::{self, Seen},
-        ready,
-        temporary::Temporary,
-    },
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, faults::kill::kill},
+    cluster::{Target, temporary::Temporary},
+    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
-    launch::{new_file, ports},
-    load::Load,
+    launch::{
+        Shape, Terminal, new_file, ports,
+        terminals::{OWN_TMUX, TMUX},
+    },
     signals::Signals,
-    text::count,
 };
-use raftdeck_shared::{
-    cluster::{NODES_MAX, Timing},
-    wire::Topic,
-};
+use raftdeck_shared::cluster::{ClusterFile, NODES_MAX, Timing};
 
-use crate::{Out, Streams, jobs::load::conclude, with_console::WithConsole};
-
-/// Length without a terminal, unless set.
-const SECONDS_DEFAULT: u64 = 20;
-
-/// A new leader is elected within this time, also at classroom speed.
-const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
+use self::{own_tmux::Outer, summary::Summary};
+use crate::{Out, cluster::tab_args::TabArgs, with_console::WithConsole};
 
 const HINT: &str = "Try this: K kills the leader, x cuts it off, v shows the picture, ? helps";
 const HINT_SLOW: &str = "Try this: p stops time, ] steps on, s submits a job, K kills, x cuts off";
@@ -53,10 +40,6 @@ const RATE: u32 = 5;
 /// Short leases: jobs of a killed node continue elsewhere while the operator still watches.
 const LEASE_MS: u64 = 2_000;
 
-/// The topics that the demo prints: the leader and the reasons for its change, not every entry.
-const TOPICS: [Topic; 6] =
-    [Topic::Leadership, Topic::Votes, Topic::Replication, Topic::Links, Topic::Faults, Topic::Node];
-
 #[derive(Debug, Args)]
 pub struct Demo {
     /// Number of nodes
@@ -65,6 +48,8 @@ pub struct Demo {
     /// Run in slow motion, without background jobs: timers and messages are slow enough to watch
     #[arg(long)]
     slow: bool,
+    #[command(flatten)]
+    place: TabArgs,
     /// Stop after this many seconds [default: 20 without a terminal]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(3..=86_400))]
     seconds: Option<u64>,
@@ -90,26 +75,76 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     } else {
         file.executor.lease_ms = LEASE_MS;
     }
-    let is_narrated = !io::stdout().is_terminal() || out.json;
-    let is_staged = args.slow && !is_narrated;
-    if is_staged {
-        // The sessions and claims of workers would bury the jobs in the logs.
+    if let Some(outer) = Outer::find()? {
+        let shown = async {
+            let terminal = args.place.find(Some(TMUX.name), &file.cluster_id, out)?;
+            show(args, file, terminal.as_ref(), console_args, &mut signals).await
+        };
+        return outer.hand_over(&shown.await.unwrap_or_else(|failure| Summary::of_failure(&failure)));
+    }
+    let terminal = find_terminal(&args.place, &file.cluster_id, out)?;
+    if !io::stdout().is_terminal() || out.json {
+        let nodes = create(&file, terminal.as_ref())?;
+        if let Some(attach) = terminal.and_then(|terminal| terminal.attach()) {
+            out.note(&format!("demo: `{attach}` shows the nodes"))?;
+        }
+        signals.or("demo", nodes.start()).await?;
+        return signals.or("demo", narration::run(&Target::of_directory(&nodes.directory), args.seconds, out)).await;
+    }
+    raftdeck_console::need_terminal("raftdeck demo --json")?;
+    let summary = if terminal.as_ref().is_some_and(Terminal::is_own_tmux) {
+        own_tmux::run(args.place.shape().unwrap_or(Shape::Tab), out.columns.unwrap_or_default(), &mut signals).await?
+    } else {
+        show(args, file, terminal.as_ref(), console_args, &mut signals).await?
+    };
+    summary.print(out)
+}
+
+/// Unlike `up`, the demo opens tabs only on request. Only tmux arranges panes around the console, so it is preferred for them.
+fn find_terminal(place: &TabArgs, cluster_id: &str, out: &Out) -> Result<Option<Terminal>, Failure> {
+    match (place.chosen(), place.shape()) {
+        (Some(named), _) => place.find(Some(&named), cluster_id, out),
+        (None, None) => Ok(None),
+        (None, Some(Shape::Tab)) => place.find(None, cluster_id, out),
+        (None, Some(Shape::Pane)) => {
+            let in_tmux =
+                [TMUX.name, OWN_TMUX.name].iter().find_map(|name| place.find(Some(name), cluster_id, out).ok());
+            in_tmux.map_or_else(|| place.find(None, cluster_id, out), Ok)
+        }
+    }
+}
+
+/// Creates the cluster, and opens all its tabs before any node starts, so that their timers begin together.
+fn create(file: &ClusterFile, terminal: Option<&Terminal>) -> Result<Temporary, Failure> {
+    let nodes = Temporary::create("demo", None, file)?;
+    if let Some(terminal) = terminal {
+        for node in &nodes.directory.file.nodes {
+            nodes.directory.open_tab(node, terminal)?;
+        }
+    }
+    Ok(nodes)
+}
+
+/// Starts the cluster, and runs the console on it.
+async fn show(
+    args: &Demo,
+    mut file: ClusterFile,
+    terminal: Option<&Terminal>,
+    console_args: &ConsoleArgs,
+    signals: &mut Signals,
+) -> Result<Summary, Failure> {
+    if args.slow {
+        // The sessions and claims of workers would bury the presenter's jobs in the logs.
         file.executor.concurrency = 0;
     }
-    let nodes = Temporary::create("demo", None, &file)?;
+    let nodes = create(&file, terminal)?;
     let target = Target::of_directory(&nodes.directory);
-    if is_staged {
+    // In slow motion, the only jobs are those of the presenter, so that each entry can be followed.
+    let workload = if args.slow {
         signals.or("demo", nodes.start_without_leader()).await?;
-    } else {
-        signals.or("demo", nodes.start()).await?;
-    }
-    if is_narrated {
-        return signals.or("demo", narrate(&target, args, out)).await;
-    }
-    // In slow motion, the only jobs are those of the operator, so that each entry can be followed.
-    let _load = if args.slow {
         None
     } else {
+        signals.or("demo", nodes.start()).await?;
         let shop = super::shop::start(Arc::new(target.client()?), RATE, LEASE_MS);
         Some((shop, signals.or("demo", super::showcase::start(&target)).await?))
     };
@@ -117,68 +152,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     let console_args = &ConsoleArgs { hint: Some(hint), is_throwaway: true, ..console_args.clone() };
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
-    Ok(tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?)
-}
-
-async fn narrate(target: &Target, args: &Demo, out: &Out) -> Result<(), Failure> {
-    let mut load = Load::start(Arc::new(target.client()?), RATE);
-    let (mut streams, sender) = Streams::open(target, &TOPICS);
-    let length = Duration::from_secs(args.seconds.unwrap_or(SECONDS_DEFAULT));
-    let mut script = std::pin::pin!(script(target, length, sender));
-    loop {
-        tokio::select! {
-            line = streams.next() => line.print(out)?,
-            Some(_) = load.next() => {}
-            ended = &mut script => {
-                ended?;
-                break;
-            }
-        }
-    }
-    for line in streams.rest() {
-        line.print(out)?;
-    }
-    load.finish().await;
-    conclude("demo", &load, out)
-}
-
-/// Kills the leader after a while, and restarts it.
-async fn script(target: &Target, length: Duration, sender: EventSender) -> Result<(), Failure> {
-    let directory = target.local("demo")?;
-    let start = Instant::now();
-    let say = async |text: String| {
-        // The receiver ends only together with the script.
-        let _ = sender.notice(format!("demo: {text}")).await;
-    };
-    let view = View::gather(target).await;
-    let nodes = directory.file.nodes.len();
-    if let Some(leader) = view.leader() {
-        say(format!("{}, {} leads in term {}", count(nodes, "node"), view.name_of(leader.node), leader.term)).await;
-    }
-    tokio::time::sleep(length * 3 / 10).await;
-    let view = View::gather(target).await;
-    let leader = view.leader().ok_or("demo: no leader to kill")?;
-    let name = view.name_of(leader.node);
-    let row = view.row(&name)?;
-    say(format!("killing the leader, {name} (pid {})", leader.pid)).await;
-    let killed = Instant::now();
-    kill(target, row).await.map_err(|why| format!("demo: {why}"))?;
-    if nodes >= 3 {
-        let next = poll::until(NEXT_LEADER_TIMEOUT, async || -> Result<_, Failure> {
-            let view = View::gather(target).await;
-            Ok(match view.leader().filter(|next| next.term > leader.term) {
-                Some(next) => Seen::Done(view.name_of(next.node)),
-                None => Seen::NotYet(format!("demo: no new leader after {name} was killed")),
-            })
-        });
-        say(format!("{} leads, {} ms after the kill", next.await?, killed.elapsed().as_millis())).await;
-    }
-    let until_restart = (length / 2).saturating_sub(start.elapsed());
-    tokio::time::sleep(until_restart).await;
-    // Not on another thread: after an interrupt, that could start a node when the others are stopped already.
-    let started = directory.restart_node(&name)?;
-    ready::one(directory, directory.node(&name)?, &started).await?;
-    say(format!("{name} is back, pid {}", started.process.pid)).await;
-    tokio::time::sleep(length.saturating_sub(start.elapsed())).await;
-    Ok(())
+    tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?;
+    drop(workload);
+    Ok(Summary::new(&nodes.faults()))
 }

@@ -17,6 +17,7 @@ mod connections;
 mod console;
 mod console_commands;
 mod console_lists;
+mod demo;
 mod diagnosis;
 mod disk_space;
 mod doctor;

@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{join_all, join3};
 use raftdeck_control::{
     caller::Caller,
-    cluster::Target,
+    cluster::{Target, temporary},
     launch::{ClusterDirectory, Log},
 };
 use raftdeck_shared::{
@@ -141,7 +141,8 @@ impl Rpc {
                 let dropped = rpc.reader.admin((&api, None), message, |mut admin, request| async move {
                     admin.drop_message(request).await
                 });
-                Body::Notice(dropped.await.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
+                let dropped = dropped.await.inspect(|_| temporary::note_fault(&rpc.reader.target, "drop a message"));
+                Body::Notice(dropped.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
             }),
             Effect::Bind { act, commands } => self.answer(self.runner.bind(act, commands)),
             Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),

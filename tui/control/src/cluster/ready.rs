@@ -70,27 +70,11 @@ pub async fn adopt(directory: &ClusterDirectory, node: &NodeEntry) {
     }
 }
 
-/// Starts nodes that do not run, in the order of the file.
-fn start_processes<'a>(
-    directory: &ClusterDirectory,
-    nodes: &[&'a NodeEntry],
-    terminal: Option<&Terminal>,
-) -> Result<Vec<(&'a NodeEntry, Started)>, String> {
-    nodes.iter().map(|node| Ok((*node, directory.start(node, terminal)?))).collect()
-}
-
-/// Starts nodes that do not run, and waits until they answer. There may be no leader yet. Without a terminal, they run where the
-/// other nodes do.
-pub async fn start(
-    directory: &ClusterDirectory,
-    nodes: &[&NodeEntry],
-    terminal: Option<&Terminal>,
-) -> Result<(), String> {
+/// Starts nodes that do not run, in their tabs or beside the others, and waits until they answer. There may be no leader yet.
+pub async fn start(directory: &ClusterDirectory, nodes: &[&NodeEntry]) -> Result<(), String> {
     let mut started = Vec::new();
     for &node in nodes {
-        let process =
-            if terminal.is_some() { directory.start(node, terminal) } else { directory.start_beside_others(node) };
-        started.push((node, process?));
+        started.push((node, directory.start_beside_others(node)?));
     }
     join_all(started.iter().map(|(node, started)| one(directory, node, started))).await.into_iter().collect()
 }
@@ -101,7 +85,10 @@ pub async fn start_all(
     nodes: &[&NodeEntry],
     terminal: Option<&Terminal>,
 ) -> Result<View, String> {
-    let started = start_processes(directory, nodes, terminal)?;
+    let mut started = Vec::new();
+    for &node in nodes {
+        started.push((node, directory.start(node, terminal)?));
+    }
     let view = elected(directory, &started).await?;
     if started.is_empty() || !has_pending_link(&view) {
         return Ok(view);

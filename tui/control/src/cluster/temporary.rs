@@ -1,26 +1,50 @@
 //! A cluster that ends with the call that started it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs,
+    io::Write as _,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
 
 use raftdeck_shared::cluster::ClusterFile;
 
 use super::{Target, View, ready, time};
-use crate::launch::directory::ClusterDirectory;
+use crate::{
+    launch::{
+        directory::ClusterDirectory,
+        owner::{self, Owner},
+    },
+    text::shell_path,
+};
 
-/// A cluster whose nodes are stopped, and whose folder is removed, when this value is dropped.
+/// The file with one line for each fault that a command has injected.
+const FAULTS_FILE: &str = "faults";
+
+/// A cluster whose nodes are stopped, and whose folder is removed, when this value is dropped. If this process is killed,
+/// the nodes end by themselves.
 #[derive(Debug)]
 pub struct Temporary {
     pub directory: ClusterDirectory,
     dir: tempfile::TempDir,
+    _owner: Owner,
 }
 
 impl Temporary {
     /// Creates the folder of the cluster, in `parent` or the system's temporary directory. No node runs yet.
     pub fn create(verb: &str, parent: Option<&Path>, file: &ClusterFile) -> Result<Temporary, String> {
         let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
-        let dir = tempfile::Builder::new().prefix(&format!("raftdeck-{verb}-")).tempdir_in(&parent);
+        let dir = tempfile::Builder::new().prefix(&prefix(verb)).tempdir_in(&parent);
         let dir = dir.map_err(|e| format!("{verb}: cannot make a folder in {}: {}", parent.display(), cause(&e)))?;
-        Ok(Temporary { directory: ClusterDirectory::create(dir.path(), file)?, dir })
+        let directory = ClusterDirectory::create(dir.path(), file)?;
+        let owner = Owner::take(dir.path())?;
+        Ok(Temporary { directory, dir, _owner: owner })
+    }
+
+    /// Returns the faults that were injected so far, from any terminal.
+    pub fn faults(&self) -> Vec<String> {
+        let text = fs::read_to_string(self.directory.dir.join(FAULTS_FILE)).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
     }
 
     /// Starts all nodes and waits until a leader is elected.
@@ -33,10 +57,10 @@ impl Temporary {
     pub async fn start_without_leader(&self) -> Result<(), String> {
         let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
         if !self.directory.file.timing.is_slow_motion() {
-            return ready::start(&self.directory, &nodes, None).await;
+            return ready::start(&self.directory, &nodes).await;
         }
         let start = async {
-            ready::start(&self.directory, &nodes, None).await?;
+            ready::start(&self.directory, &nodes).await?;
             ready::connected(&self.directory).await;
             Ok(())
         };
@@ -56,6 +80,41 @@ impl Drop for Temporary {
         let directory = ClusterDirectory::open(&self.directory.dir).unwrap_or_else(|_| self.directory.clone());
         let all: Vec<_> = directory.file.nodes.iter().collect();
         let _ = directory.stop_now(&all);
+        all.iter().for_each(|node| directory.close_tab(node));
+    }
+}
+
+fn prefix(verb: &str) -> String {
+    format!("raftdeck-{verb}-")
+}
+
+/// Returns the folder of the one demo that this user is running.
+pub fn running_demo() -> Result<PathBuf, String> {
+    let user = rustix::process::geteuid().as_raw();
+    let is_running_demo = |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().starts_with(&prefix("demo"))
+            && entry.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
+            && owner::held_lock(&entry.path()).is_some()
+    };
+    let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
+    let mut demos = Vec::from_iter(entries.filter(is_running_demo).map(|entry| entry.path()));
+    demos.sort();
+    match &demos[..] {
+        [] => Err("no demo is running; start one with `raftdeck demo`".into()),
+        [only] => Ok(only.clone()),
+        _ => {
+            let options = Vec::from_iter(demos.iter().map(|dir| format!("--dir {}", shell_path(dir))));
+            Err(format!("{} demos are running; name one with {}", demos.len(), options.join(" or ")))
+        }
+    }
+}
+
+/// Notes a fault for [`Temporary::faults`]. Does nothing for any other cluster.
+pub fn note_fault(target: &Target, fault: &str) {
+    let Some(directory) = &target.directory else { return };
+    if owner::held_lock(&directory.dir).is_some() {
+        let file = fs::OpenOptions::new().create(true).append(true).open(directory.dir.join(FAULTS_FILE));
+        let _ = file.and_then(|mut file| file.write_all(format!("{fault}\n").as_bytes())); // The fault itself has succeeded.
     }
 }
 

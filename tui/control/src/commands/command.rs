@@ -9,16 +9,16 @@ use super::{
     change::Risk,
     cluster::Cluster,
     context::{Context, Needs},
-    execute::{Outcome, Shown},
+    execute::{Impact, Outcome, Shown},
     operation::Chosen,
-    planned::Planned,
+    planned::{Planned, Step},
     preview::Preview,
     value::{Facts, Value},
     verb::{DRY_RUN, Verb, YES},
     words,
 };
 use crate::{
-    cluster::Target,
+    cluster::{Target, temporary},
     failure::Failure,
     object::ObjectId,
     text::{format_duration, shell_line},
@@ -174,11 +174,30 @@ impl Command {
         let Value::Change(change) = &self.value else {
             return Err(format!("{} changes nothing", self.verb.name).into());
         };
-        if let Some(cluster) = &self.confirmed_on {
-            return change.plan(cluster, &self.facts);
-        }
-        let (facts, cluster) = tokio::try_join!(change.read(context), Box::pin(change.statuses().gather(context)))?;
-        change.plan(&cluster, &facts)
+        let planned = if let Some(cluster) = &self.confirmed_on {
+            change.plan(cluster, &self.facts)?
+        } else {
+            let (facts, cluster) = tokio::try_join!(change.read(context), Box::pin(change.statuses().gather(context)))?;
+            change.plan(&cluster, &facts)?
+        };
+        let is_fault = matches!(self.verb.impact, Impact::Changes(action) if action.is_fault());
+        Ok(if is_fault { self.noting_fault(planned) } else { planned })
+    }
+
+    /// Makes a plan note its fault, so that the demo can list it at its end.
+    fn noting_fault<'a>(&'a self, planned: Planned<'a>) -> Planned<'a> {
+        let Planned { preview, apply } = planned;
+        let apply_and_note = move |context: Context| -> Step<'a, Outcome> {
+            Box::pin(async move {
+                let outcome = apply(context.clone()).await?;
+                let has_failed = outcome.failed.is_some() && outcome.text.is_empty();
+                if !has_failed && let Ok(target) = context.target() {
+                    temporary::note_fault(&target, &self.title());
+                }
+                Ok(outcome)
+            })
+        };
+        Planned { preview, apply: Box::new(apply_and_note) }
     }
 
     pub fn names_leader(&self) -> bool {

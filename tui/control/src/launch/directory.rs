@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/cluster.toml     the cluster file, written by `up` or by the operator
 //! DIR/certs/           with TLS, the certificates
+//! DIR/owner            in a temporary cluster, the lock of the process that it ends with
 //! DIR/n1.id            the storage id of n1; with it, a node notices that its directory was emptied
 //! DIR/n1/              the data directory of node n1, and beside its data:
 //! DIR/n1/node.log        the log
@@ -41,6 +42,7 @@ use super::{
     certificates::{self, OWN_CLIENT},
     keeper::Launch,
     log::Log,
+    owner,
     ports::Pair,
     process::{self, Process},
     tab::Tab,
@@ -232,7 +234,7 @@ impl ClusterDirectory {
         let mut launch = self.launch(node)?;
         let tab = match self.tab(node) {
             Some(tab) => Some(tab),
-            None => terminal.map(|terminal| Tab::open(terminal, &home)).transpose()?,
+            None => terminal.map(|terminal| self.open_tab(node, terminal)).transpose()?,
         };
         let process = if let Some(tab) = tab {
             // The output of a node in a tab goes to the tab, so the node writes its log file itself.
@@ -282,13 +284,23 @@ impl ClusterDirectory {
         arguments.extend(self.file.enable_faults.then(|| "--enable-faults".to_owned()));
         // A tab has the environment of its terminal. Only settings are passed on: other variables may hold secrets.
         let settings = SETTINGS.into_iter().filter_map(|(option, ..)| Given::from_environment(option));
-        let variables = BTreeMap::from_iter(settings.map(|given| (given.origin, given.value)));
+        let mut variables = BTreeMap::from_iter(settings.map(|given| (given.origin, given.value)));
+        if let Some(lock) = owner::held_lock(&self.dir) {
+            variables.insert(system::OWNER_LOCK_VARIABLE.to_owned(), binary::text(&lock)?);
+        }
         Ok(Launch { program: binary::text(&binary::find()?)?, arguments, dir: self.dir.clone(), variables })
     }
 
     /// Returns the tab of a node, if it is still open.
     pub fn tab(&self, node: &NodeEntry) -> Option<Tab> {
         Tab::find(&self.home(node))
+    }
+
+    /// Opens the tab in which a node will start.
+    pub fn open_tab(&self, node: &NodeEntry, terminal: &Terminal) -> Result<Tab, String> {
+        let home = self.home(node);
+        fs::create_dir_all(&home).map_err(|e| format!("{}: cannot write {}: {e}", node.name, home.display()))?;
+        Tab::open(terminal, &home)
     }
 
     pub fn show_tab(&self, node: &NodeEntry) -> Result<String, String> {
@@ -320,11 +332,10 @@ impl ClusterDirectory {
         if self.tab(node).is_none()
             && self.process(node).is_none()
             && let Some(other) = self.file.nodes.iter().find_map(|other| self.tab(other))
-            && fs::create_dir_all(self.home(node)).is_ok()
         {
             // A node that joins gets a tab, because there may be no room for another pane.
             let shape = Tab::last_shape(&self.home(node)).unwrap_or(Shape::Tab);
-            let _ = Tab::open(&other.terminal.with_shape(shape), &self.home(node));
+            let _ = self.open_tab(node, &other.terminal.with_shape(shape));
         }
         self.start(node, None)
     }

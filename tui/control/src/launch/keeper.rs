@@ -30,7 +30,7 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{process::Process, terminals::KINDS};
+use super::{owner, process::Process, terminals::KINDS};
 use crate::failure::Failure;
 
 /// The hidden command of `raftdeck` that runs a keeper. Its argument is the node's data directory.
@@ -84,6 +84,7 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     let mut launches = signal(SignalKind::from_raw(LAUNCH_SIGNAL.as_raw()))?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut entered = entered_lines();
+    owner::end_with_owner(home.parent().unwrap_or(home));
     let keeper = Process::of(std::process::id()).ok_or("cannot identify this process")?;
     let variables = KINDS.iter().filter_map(|kind| kind.id_variable);
     let ids = variables.filter_map(|variable| Some((variable.to_owned(), env::var(variable).ok()?))).collect();

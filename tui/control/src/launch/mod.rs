@@ -10,6 +10,7 @@ pub mod directory;
 pub mod keeper;
 pub mod log;
 pub mod machines;
+pub mod owner;
 pub mod ports;
 pub mod process;
 pub mod tab;

@@ -335,7 +335,7 @@ impl Real {
         let entry = |node: &NodeId| directory.node(&node.to_string()).map_err(Stop::Unexpected);
         let nodes = nodes.iter().map(entry).collect::<Result<Vec<_>, Stop>>()?;
         let down: Vec<_> = nodes.into_iter().filter(|node| directory.process(node).is_none()).collect();
-        self.runtime.block_on(ready::start(&directory, &down, None)).map_err(Stop::Unexpected)
+        self.runtime.block_on(ready::start(&directory, &down)).map_err(Stop::Unexpected)
     }
 
     /// Sets the conditions of all links.

@@ -1,0 +1,94 @@
+//! The demo in a real terminal, with its nodes in tabs and panes.
+
+use std::{fs, path::PathBuf};
+
+use raftdeck_control::launch::{ClusterDirectory, process::Process};
+use raftdeck_test_support::{
+    admission,
+    directory::TestDirectory,
+    process,
+    wait::{block_for, wanted},
+};
+use rustix::process::{Signal, kill_process};
+
+use super::terminal::{TIMEOUT, Terminal};
+
+const RAFTDECK: &str = env!("CARGO_BIN_EXE_raftdeck");
+
+struct Demo {
+    terminal: Terminal,
+    /// The demo's own temporary directory, in which `--demo` finds no other test's.
+    temporary: TestDirectory,
+}
+
+impl Demo {
+    /// `variables` are arguments of `env`.
+    fn start(name: &str, size: (u16, u16), variables: &str, options: &str) -> Option<Demo> {
+        admission::alone();
+        let demo = Demo { terminal: Terminal::open(name, size)?, temporary: TestDirectory::for_programs() };
+        let environment = format!("{variables} XDG_CONFIG_HOME=/nowhere TMPDIR={}", demo.temporary.path().display());
+        demo.terminal.run(&format!("env {environment} {RAFTDECK} demo {options}; echo ended $?"));
+        demo.shows("Try this");
+        Some(demo)
+    }
+
+    #[track_caller]
+    fn shows(&self, text: &str) -> String {
+        self.terminal.until(text, |screen| screen.contains(text))
+    }
+
+    /// Runs a command as from a second terminal, and returns its output and errors.
+    fn second_terminal(&self, line: &str) -> String {
+        let mut command = process::command(RAFTDECK);
+        command.args(line.split(' ')).current_dir(self.temporary.path()).env("TMPDIR", self.temporary.path());
+        let output = command.output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    fn directories(&self) -> Vec<PathBuf> {
+        fs::read_dir(self.temporary.path()).unwrap().map(|entry| entry.unwrap().path()).collect()
+    }
+
+    fn nodes(&self) -> Vec<Process> {
+        let directory = self.directories().iter().find_map(|dir| ClusterDirectory::open(dir).ok()).unwrap();
+        directory.file.nodes.iter().map(|node| directory.process(node).unwrap()).collect()
+    }
+
+    fn windows(&self) -> String {
+        String::from_utf8(self.terminal.tmux(&["list-windows", "-F", "#W"]).stdout).unwrap()
+    }
+}
+
+#[test]
+fn panes_outside_tmux_get_their_own_and_q_closes_everything() {
+    let Some(demo) = Demo::start("demo-panes", (160, 45), "-u TMUX -u TMUX_PANE", "--nodes 3 --panes") else { return };
+    demo.shows("★ leader");
+    assert!(demo.second_terminal("kill n2").starts_with("error: no cluster"), "only --demo addresses it");
+    assert!(demo.second_terminal("--demo kill n2").starts_with("n2 killed"));
+    demo.shows("n2 was killed; enter closes this");
+    assert!(demo.second_terminal("restart n2 --demo").contains("n2 restarted"));
+    demo.terminal.until("n2 in its pane", |screen| !screen.contains("enter closes this"));
+    let nodes = demo.nodes();
+
+    demo.terminal.keys(&["q"]);
+    let screen = demo.shows("ended 0");
+    assert!(screen.contains("You injected 1 fault:\n  kill n2\n"), "{screen}");
+    assert!(!nodes.iter().any(Process::is_alive));
+    assert_eq!(demo.directories(), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn nodes_and_their_tabs_end_when_the_demo_is_killed() {
+    let Some(demo) = Demo::start("demo-killed", (120, 40), "", "--nodes 3 --tabs --slow") else { return };
+    demo.terminal.tmux(&["new-window", "-d", "-n", "editor", "cat"]);
+    assert_eq!(demo.windows().lines().count(), 5, "{}", demo.windows());
+    assert!(demo.second_terminal("--demo restart n1 --yes").contains("n1 restarted"));
+    let nodes = demo.nodes();
+
+    kill_process(demo.terminal.child(), Signal::KILL).unwrap();
+    block_for("the end of the nodes", TIMEOUT, || wanted(&nodes, |nodes| !nodes.iter().any(Process::is_alive)));
+    block_for("the end of their tabs", TIMEOUT, || {
+        wanted(demo.windows(), |windows| windows.lines().skip(1).eq(["editor"]))
+    });
+    assert!(demo.second_terminal("--demo status").starts_with("error: no demo is running"));
+}
