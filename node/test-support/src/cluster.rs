@@ -177,16 +177,17 @@ impl Cluster {
         cluster.created_with(&options)
     }
 
-    /// Starts nodes in slow motion, with faults enabled and without workers, as the demo does.
-    pub fn slow_motion(nodes: usize) -> Cluster {
-        Cluster::empty().created_with_timing(&format!("--slow --enable-faults --nodes {nodes}"), Timing::slow_motion())
+    /// Starts nodes in slow motion, with faults enabled and these variables in their environment.
+    pub fn slow_motion(nodes: usize, variables: &[(&str, &str)]) -> Cluster {
+        let options = format!("--slow --enable-faults --nodes {nodes}");
+        Cluster::empty().created_with_timing(&options, Timing::slow_motion(), variables)
     }
 
     fn created_with(self, options: &str) -> Cluster {
-        self.created_with_timing(options, timing())
+        self.created_with_timing(options, timing(), &[])
     }
 
-    fn created_with_timing(mut self, options: &str, timing: Timing) -> Cluster {
+    fn created_with_timing(mut self, options: &str, timing: Timing, variables: &[(&str, &str)]) -> Cluster {
         let line = format!("up --bg --base-port {} {options}", self.ports.base());
         let words = Vec::from_iter(line.split(' '));
         // The file does not exist before the nodes start, so they get its timing from their environment.
@@ -194,9 +195,7 @@ impl Cluster {
         for (name, ms) in timing_settings(timing) {
             up.env(format!("RAFTDECK_TIMING_{}", name.to_uppercase()), ms.to_string());
         }
-        if timing.is_slow_motion() {
-            up.env("RAFTDECK_EXECUTOR_CONCURRENCY", "0");
-        }
+        up.envs(variables.iter().copied());
         let output = CallOutput::of(&up.output().unwrap());
         assert_eq!(output.code, 0, "{line}: {output:?}");
         self.adopt_file();

@@ -7,6 +7,7 @@
 //! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
 //! - [`scenario`]: runs scenarios and lessons on a real cluster;
 //! - [`load`]: jobs that are submitted and followed to their end;
+//! - [`register`]: the key `x` that the slow demo writes and reads;
 //! - [`submission`]: an operator's submit, with each of its attempts;
 //! - [`text`]: what people type and read;
 //! - [`caller`], [`out`], [`progress`]: where the output of a command goes;
@@ -24,6 +25,7 @@ pub mod object;
 pub mod out;
 pub mod progress;
 pub mod read;
+pub mod register;
 pub mod scenario;
 pub mod signals;
 pub mod submission;

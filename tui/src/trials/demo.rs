@@ -32,7 +32,7 @@ use self::{own_tmux::Outer, summary::Summary};
 use crate::{Out, cluster::tab_args::TabArgs, with_console::WithConsole};
 
 const HINT: &str = "Try this: K kills the leader, x cuts it off, v shows the picture, ? helps";
-const HINT_SLOW: &str = "Try this: p stops time, ] steps on, s submits a job, K kills, x cuts off";
+const HINT_SLOW: &str = "Try this: p stops time, ] steps on, x cuts off, w writes x, a reads it";
 
 /// Jobs per second.
 const RATE: u32 = 5;
@@ -149,7 +149,8 @@ async fn show(
         Some((shop, signals.or("demo", super::showcase::start(&target)).await?))
     };
     let hint = if args.slow { HINT_SLOW } else { HINT };
-    let console_args = &ConsoleArgs { hint: Some(hint), is_throwaway: true, ..console_args.clone() };
+    let console_args =
+        &ConsoleArgs { hint: Some(hint), is_throwaway: true, is_slow_demo: args.slow, ..console_args.clone() };
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?;

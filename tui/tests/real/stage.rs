@@ -15,7 +15,7 @@ use super::terminal::{TIMEOUT, Terminal, console};
 
 struct Stage {
     terminal: Terminal,
-    cluster: Cluster,
+    nodes: usize,
 }
 
 /// The nodes that the picture shows with a role.
@@ -24,20 +24,25 @@ fn nodes_with(screen: &str, role: &str) -> Vec<String> {
 }
 
 impl Stage {
-    fn open(name: &str, nodes: usize) -> Option<Stage> {
+    fn open(name: &str, nodes: usize) -> Option<(Stage, Cluster)> {
         // With their short ticks, these nodes need a core to themselves.
         admission::alone();
         let terminal = Terminal::open(name, (80, 24))?;
-        let cluster = Cluster::slow_motion(nodes);
+        let cluster = Cluster::slow_motion(nodes, &[("RAFTDECK_EXECUTOR_CONCURRENCY", "0")]);
         // The nodes that the console restarts have no workers either.
         terminal.run(&format!("export RAFTDECK_EXECUTOR_CONCURRENCY=0; {}", console(&cluster, "")));
-        let stage = Stage { terminal, cluster };
+        Some((Stage::stopped(terminal, nodes), cluster))
+    }
+
+    /// Takes over a console that is starting, stops its clock, and steps through the first election.
+    fn stopped(terminal: Terminal, nodes: usize) -> Stage {
+        let stage = Stage { terminal, nodes };
         stage.shows("] step");
         stage.terminal.keys(&["p", "+"]);
         stage.step_until("all followers, with the first entries committed", |screen| {
             nodes_with(screen, "follower").len() == nodes - 1 && screen.matches("members]").count() >= nodes
         });
-        Some(stage)
+        stage
     }
 
     /// An election may need several terms of ten seconds each.
@@ -81,7 +86,7 @@ impl Stage {
     /// Selects a node, and presses a key.
     fn on(&self, node: &str, key: &str) {
         // The cards stand clockwise, with n1 at the top.
-        let arrows: &[&str] = match (self.cluster.file.nodes.len(), node) {
+        let arrows: &[&str] = match (self.nodes, node) {
             (_, "n1") => &[],
             (_, "n2") => &["Right", "Right"],
             (3, "n3") | (5, "n5") => &["Left", "Left"],
@@ -123,7 +128,7 @@ impl Stage {
 #[test]
 #[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn the_leader_dies() {
-    let Some(stage) = Stage::open("leader-dies", 5) else { return };
+    let Some((stage, _cluster)) = Stage::open("leader-dies", 5) else { return };
     let (old, _) = stage.leader_and_follower();
     stage.kill(&old);
     let (new, _) = stage.leader_and_follower();
@@ -143,7 +148,7 @@ fn the_leader_dies() {
 
 #[test]
 fn a_cut_off_leader_takes_a_job_and_loses_it() {
-    let Some(stage) = Stage::open("split-brain", 5) else { return };
+    let Some((stage, cluster)) = Stage::open("split-brain", 5) else { return };
     let (old, follower) = stage.leader_and_follower();
     stage.on(&follower, "Space");
     stage.on(&old, "Space");
@@ -155,7 +160,7 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
     stage.step_to("on 2 of 5, will be overwritten. Client was told: unknown");
     stage.terminal.keys(&["H"]);
     stage.step_to("overwritten, never committed. Client was told: unknown");
-    assert!(stage.cluster.call(&["status"]).out.contains("time stands"));
+    assert!(cluster.call(&["status"]).out.contains("time stands"));
     stage.terminal.keys(&["4"]);
     stage.shows("this read waits while time stands");
 }
@@ -163,7 +168,7 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
 #[test]
 #[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn the_quorum_is_lost_and_returns() {
-    let Some(stage) = Stage::open("no-quorum", 3) else { return };
+    let Some((stage, _cluster)) = Stage::open("no-quorum", 3) else { return };
     let (old, follower) = stage.leader_and_follower();
     stage.kill(&follower);
     let (_, last) = stage.leader_and_follower();
@@ -180,7 +185,7 @@ fn the_quorum_is_lost_and_returns() {
 #[test]
 #[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn a_node_with_a_stale_log_is_refused_votes() {
-    let Some(stage) = Stage::open("stale-log", 3) else { return };
+    let Some((stage, _cluster)) = Stage::open("stale-log", 3) else { return };
     let (old, stale) = stage.leader_and_follower();
     stage.kill(&stale);
     let (_, current) = stage.leader_and_follower();
@@ -201,7 +206,7 @@ fn a_node_with_a_stale_log_is_refused_votes() {
 #[test]
 #[ignore = "needs the whole machine; the cut-off leader uses the same keys"]
 fn a_one_way_cut_deposes_the_leader_and_time_runs_again_when_the_console_dies() {
-    let Some(stage) = Stage::open("one-way", 5) else { return };
+    let Some((stage, cluster)) = Stage::open("one-way", 5) else { return };
     let (old, _) = stage.leader_and_follower();
     stage.on(&old, "X");
     stage.terminal.keys(&["Enter"]);
@@ -215,7 +220,60 @@ fn a_one_way_cut_deposes_the_leader_and_time_runs_again_when_the_console_dies() 
     stage.terminal.keys(&["H"]);
     stage.until("the end of the cut", |screen| !screen.contains("cannot send"));
     kill_process(stage.terminal.child(), Signal::KILL).unwrap();
-    stage.cluster.run("submit echo alone");
+    cluster.run("submit echo alone");
+}
+
+#[test]
+fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
+    admission::alone();
+    let Some(terminal) = Terminal::open("write-x", (80, 24)) else { return };
+    terminal.run(&format!(
+        "clear; XDG_CONFIG_HOME=/nowhere {} demo --slow --nodes 3; echo ended $?",
+        env!("CARGO_BIN_EXE_raftdeck")
+    ));
+    let stage = Stage::stopped(terminal, 3);
+    let cards_with = |screen: &str, value: &str| screen.matches(&format!(" {value} ")).count();
+    let (old, follower) = stage.leader_and_follower();
+    stage.on(&follower, "w");
+    stage
+        .step_until("x=1 on all cards", |screen| screen.contains(": committed.") && cards_with(screen, "x=1") == 3 + 1);
+    stage.on(&follower, "a");
+    stage.step_to(&format!("{follower} has x=1 locally. Linearizable read: x=1."));
+
+    stage.on(&old, "x");
+    stage.shows(&format!("{old} STALE"));
+    stage.on(&old, "w");
+    stage.shows(&format!("Write x=2 to {old}: waiting for a majority."));
+    stage.step_to(&format!("Write x=2 to {old}: no answer, the outcome is unknown."));
+    let (new, _) = stage.leader_and_follower();
+    stage.on(&new, "w");
+    stage.step_to(&format!("Write x=3 to {new}: committed."));
+    stage.on(&new, "a");
+    stage.step_to(&format!("{new} has x=3 locally. Linearizable read: x=3."));
+    stage.on(&old, "a");
+    stage.step_to(&format!("{old} has x=1 locally. Linearizable read: refused, no majority."));
+
+    stage.terminal.keys(&["H"]);
+    stage.step_until("x=3 on all cards", |screen| cards_with(screen, "x=3") == 3);
+    stage.terminal.keys(&["q"]);
+    assert!(stage.shows("ended 0").contains(&format!("You injected 1 fault:\n  cut {old}")));
+}
+
+#[test]
+fn a_failover_in_slow_motion_adds_one_entry_and_the_nodes_still_run_jobs() {
+    admission::alone();
+    let cluster = Cluster::slow_motion(3, &[]);
+    let leader = || {
+        let status: serde_json::Value = serde_json::from_str(&cluster.call(&["status", "--json"]).out).ok()?;
+        let leader = status["nodes"].as_array()?.iter().find(|node| node["role"] == "leader")?;
+        Some((leader["name"].as_str()?.to_owned(), leader["last"].as_u64()?))
+    };
+    let (old, _) = block_for("a leader", TIMEOUT, || leader().ok_or("none".into()));
+    cluster.run(&format!("kill {old}"));
+    block_for("the next leader", 3 * TIMEOUT, || wanted(leader(), |leader| leader.is_some()));
+    let entries = cluster.run("entries");
+    assert!(!entries.contains("session") && !entries.contains("claim"), "{entries}");
+    assert!(cluster.run("submit echo hello --wait").contains("completed"));
 }
 
 #[test]

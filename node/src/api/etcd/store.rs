@@ -2,6 +2,7 @@
 
 use std::{
     ops::Deref,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -12,7 +13,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use raftdeck_access::audit::Note;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_host::{clock::wall_ms, cluster_time};
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
 use raftdeck_machine::{Feature, decode, digest, encode};
 use raftdeck_placement::Table;
@@ -48,6 +49,9 @@ use crate::{
 
 /// Time that a write waits for large operations of others.
 const PIECES_MAX: Duration = Duration::from_secs(60);
+
+/// In slow motion, how long a stopped clock may hold up a call to the leader.
+const STANDSTILL_MAX: Duration = Duration::from_secs(3600);
 
 /// Time that a call waits for a leader before it fails or continues without one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -456,11 +460,12 @@ impl Store {
     /// The reply of this node; `None` if it certainly did nothing, and another node may lead.
     async fn run_here(&self, op: Op, audit: Option<Box<Note>>) -> Result<Option<Reply>, Status> {
         let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
-        match timeout(self.context.limit(CHANGE_MAX), execute(self.handle(), op, None, audit)).await {
-            Ok(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
-            Ok(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | Err(_) => Err(unknown()),
-            Ok(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
-            Ok(Err(RequestError::Refused(_))) => Ok(None),
+        let executed = pin!(execute(self.handle(), op, None, audit));
+        match cluster_time::timeout(self.context.limit(CHANGE_MAX), executed).await {
+            Some(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
+            Some(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | None => Err(unknown()),
+            Some(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
+            Some(Err(RequestError::Refused(_))) => Ok(None),
         }
     }
 
@@ -469,10 +474,15 @@ impl Store {
         let operation = encode(op, 64 + op.weight_bytes()).into();
         let audit = audit.map(|note| encode(note, 256).into()).unwrap_or_default();
         let origin = caller.map(|caller| caller.origin(self.context.node).encode_to_vec().into()).unwrap_or_default();
-        let reply = self
-            .client
-            .call(wire::KeysRequest { operation, audit, origin, session: None }, self.context.limit(CHANGE_MAX))
-            .await;
+        let request = wire::KeysRequest { operation, audit, origin, session: None };
+        let limit = self.context.limit(CHANGE_MAX);
+        let reply = if cluster_time::is_controlled() {
+            // The client counts real time, which goes on while the cluster's clock is stopped.
+            let call = Box::pin(self.client.call(request, STANDSTILL_MAX));
+            cluster_time::timeout(limit, call).await.ok_or_else(timed_out)?
+        } else {
+            self.client.call(request, limit).await
+        };
         let reply = reply.map_err(|error| match error {
             ClientError::NotDone(_) => no_leader(),
             ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
@@ -509,7 +519,7 @@ impl Store {
                 }
                 Ok(())
             };
-            timeout(self.context.limit(CHANGE_MAX), caught_up).await.map_err(|_| no_leader())?
+            cluster_time::timeout(self.context.limit(CHANGE_MAX), pin!(caught_up)).await.ok_or_else(no_leader)?
         })
     }
 

@@ -156,7 +156,17 @@ fn parse(text: &str, name: &str) -> Config {
         let is_newer = matches!(binding.when, When::List(_) | When::Lists)
             || matches!(
                 binding.name,
-                "admin" | "problems" | "slow-replay" | "timeout" | "stage" | "picture" | "matrix" | "message" | "votes"
+                "admin"
+                    | "problems"
+                    | "slow-replay"
+                    | "timeout"
+                    | "stage"
+                    | "picture"
+                    | "matrix"
+                    | "message"
+                    | "votes"
+                    | "write-x"
+                    | "read-x"
             );
         is_newer && known.iter().all(|(name, _)| name.get_ref() != binding.name)
     };

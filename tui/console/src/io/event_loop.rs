@@ -258,6 +258,7 @@ impl EventLoop {
             context: Some(name.to_owned()),
             hint: None,
             is_throwaway: false,
+            is_slow_demo: false,
             ..self.console_args.clone()
         };
         let (sender, inbox) = streams::sender();

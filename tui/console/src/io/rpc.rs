@@ -10,6 +10,7 @@ use raftdeck_control::{
     caller::Caller,
     cluster::{Target, temporary},
     launch::{ClusterDirectory, Log},
+    register,
 };
 use raftdeck_shared::{
     client::{Channel, admin},
@@ -144,6 +145,11 @@ impl Rpc {
                 let dropped = dropped.await.inspect(|_| temporary::note_fault(&rpc.reader.target, "drop a message"));
                 Body::Notice(dropped.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
             }),
+            Effect::Register { act, api, call } => {
+                self.answer(
+                    async move { Body::Register(act, call, register::call(&rpc.reader.target, &api, call).await) },
+                );
+            }
             Effect::Bind { act, commands } => self.answer(self.runner.bind(act, commands)),
             Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),
             Effect::Stop(act) => self.runner.stop(act),

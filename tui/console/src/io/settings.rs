@@ -50,6 +50,9 @@ pub struct ConsoleArgs {
     /// The cluster is removed when the console ends, so faults need no confirmation.
     #[arg(skip)]
     pub is_throwaway: bool,
+    /// The cluster is that of the slow demo. It has no workers, and its presenter can write and read `x`.
+    #[arg(skip)]
+    pub is_slow_demo: bool,
 }
 
 /// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
@@ -92,6 +95,9 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;
+    if console_args.is_slow_demo {
+        model.begin_slow_demo();
+    }
     if let Some(target) = target {
         (model.is_local, model.flags) = (target.directory.is_some(), target.flags.clone());
         for Member { id, name, api, .. } in &target.members {

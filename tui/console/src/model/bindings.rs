@@ -31,6 +31,8 @@ pub(crate) enum Action {
     Form(&'static FormSpec),
     ShowTab,
     CloseTab,
+    WriteRegister,
+    ReadRegister,
     Mark,
     MarkAll,
     Back,
@@ -108,7 +110,7 @@ impl Action {
         match self.verb_name() {
             // Only a declaration makes a verb read-only, so an unknown one counts as a change.
             Some(name) => verbs.named(name).is_none_or(Verb::changes_cluster),
-            None => matches!(self, Action::CloseTab | Action::DropMessage),
+            None => matches!(self, Action::CloseTab | Action::DropMessage | Action::WriteRegister),
         }
     }
 }
@@ -266,6 +268,16 @@ const TABLE: &[Binding] = &[
     )
     .footer("restart"),
     row(ANY, "submit", &["s"], Action::Form(&form::SUBMIT), "submit a job").footer("submit"),
+    row(
+        NODE,
+        "write-x",
+        &["w"],
+        Action::WriteRegister,
+        "in the slow demo: write the next value of x to the selected node",
+    )
+    .footer("write"),
+    row(NODE, "read-x", &["a"], Action::ReadRegister, "in the slow demo: ask the selected node for x, in both ways")
+        .footer("read"),
     row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the overview and the picture of the cluster")
         .footer("picture"),
     row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),

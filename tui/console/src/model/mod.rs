@@ -13,6 +13,7 @@ pub(crate) mod messages;
 pub mod msg;
 mod picture;
 pub(crate) mod range;
+pub(crate) mod register;
 pub(crate) mod section;
 pub(crate) mod text_field;
 pub(crate) mod view;
@@ -43,6 +44,7 @@ use self::{
     listing::{Listing, Page},
     msg::ActId,
     range::Range,
+    register::Register,
     text_field::Field,
     view::{Pane, View},
 };
@@ -84,6 +86,7 @@ const AGES_SLOWLY: Duration = Duration::from_secs(1);
 
 /// Interval between two reads of the keys. A lesson needs them as they were at the moment of each text.
 const KEYS_EVERY: Duration = Duration::from_millis(500);
+const KEYS_OF_DEMO_EVERY: Duration = Duration::from_millis(150);
 const KEYS_OF_LESSON_EVERY: Duration = Duration::from_millis(50);
 
 /// The smallest terminal on which panes and dialogs are drawn.
@@ -312,6 +315,8 @@ pub(crate) struct Model {
     pub(crate) is_local: bool,
     /// The cluster is that of a demo: faults act at once, and a job needs no form.
     pub(crate) is_throwaway: bool,
+    /// Only the slow demo writes `x`, and shows the value of a key in the picture.
+    pub(crate) register: Option<Register>,
     /// The options of the command line that name this cluster.
     pub(crate) flags: Vec<String>,
     pub(crate) mouse: bool,
@@ -323,6 +328,13 @@ impl Model {
     pub(crate) fn new(cluster_id: String, skin: Skin) -> Model {
         let live = World::new(cluster_id);
         Model { history: History::of_live(live.clone()), live, skin, ..Model::default() }
+    }
+
+    /// Call this before the first fact.
+    pub(crate) fn begin_slow_demo(&mut self) {
+        self.register = Some(Register::default());
+        self.live.expects_no_workers = true;
+        self.history = History::of_live(self.live.clone());
     }
 
     /// The world that is drawn.
@@ -438,6 +450,7 @@ impl Model {
     pub(crate) fn keys_every(&self) -> Option<Duration> {
         match &self.lesson {
             Some(lesson) if lesson.shows_keys => Some(KEYS_OF_LESSON_EVERY),
+            _ if self.register.is_some() => Some(KEYS_OF_DEMO_EVERY),
             _ => (self.view == View::Keys).then_some(KEYS_EVERY),
         }
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
-use raftdeck_control::{commands::Command, submission::Step};
+use raftdeck_control::{commands::Command, register, submission::Step};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{ClusterClock, JournalPage, SentMessage},
@@ -55,6 +55,8 @@ pub enum Body {
     Progress(ActId, String),
     /// A submit has asked a node, or has got an answer.
     Submit(ActId, Step),
+    /// A node has answered a write or a read of `x`.
+    Register(ActId, register::Call, register::Answer),
     /// The commands of a question are bound to what the cluster has now.
     Bound(ActId, Result<Vec<Command>, String>),
     /// A command has ended, with its last lines.
@@ -112,6 +114,12 @@ pub(crate) enum Effect {
         act: ActId,
         node: NodeId,
         close: bool,
+    },
+    /// Write or read `x` on the node at this address. Answered with [`Body::Register`].
+    Register {
+        act: ActId,
+        api: String,
+        call: register::Call,
     },
     /// Stop a command, or the read for a question.
     Stop(ActId),

@@ -1,11 +1,13 @@
 //! The clock of a cluster in slow motion: who may set it, and what keys, sentences and lessons make of it.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use crossterm::event::KeyCode;
+use raftdeck_control::register::Call;
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part};
 use raftdeck_shared::wire::{
-    ClusterClock, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage, observation::What,
+    ClusterClock, KeyRow, KeysSummary, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage,
+    observation::What,
 };
 use raftdeck_types::Role;
 
@@ -14,9 +16,10 @@ use crate::{
     model::{
         lesson::{LessonState, News},
         msg::{Body, Effect},
+        register::Register,
     },
     update::clock,
-    world::fact::NodeMsg,
+    world::fact::{NodeMsg, Slot},
 };
 
 fn with_clock(clock: Option<ClusterClock>) -> TestConsole {
@@ -217,4 +220,27 @@ fn a_marked_card_keeps_the_cursor() {
     let mut console = slow_motion();
     console.keys(" ");
     assert!(console.draw(80, 24).contains("▶■n1 follower"));
+}
+
+#[test]
+fn only_the_slow_demo_writes_x_and_shows_its_value() {
+    let keys = vec![KeyRow { key: "x".into(), value: "41".into(), ..KeyRow::default() }];
+    let summary = Some(Ok(Arc::new(KeysSummary { keys, ..KeysSummary::default() })));
+    let mut console = slow_motion();
+    console.tell(Body::Keys(Slot(0), summary));
+    assert!(!console.keys("wa").iter().any(|effect| matches!(effect, Effect::Register { .. })));
+    assert_eq!(console.model.keys_every(), None);
+    assert!(!console.draw(80, 24).contains("x=41"));
+
+    console.model.register = Some(Register::default());
+    assert!(console.draw(80, 24).contains("x=41"));
+    let writes = Vec::from_iter(console.keys("ww").into_iter().filter_map(|effect| match effect {
+        Effect::Register { api, call, .. } => Some((api, call)),
+        _ => None,
+    }));
+    assert_eq!(writes, [1, 2].map(|value| ("127.0.0.1:7102".to_owned(), Call::Write(value))));
+    assert!(console.draw(80, 24).contains("Write x=2 to n2, the leader of n1: waiting for a majority."));
+
+    console.model.read_only = true;
+    assert!(!console.keys("w").iter().any(|effect| matches!(effect, Effect::Register { .. })));
 }

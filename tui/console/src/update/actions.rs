@@ -1,6 +1,6 @@
 //! Runs the action of a key, or one that was chosen by its name.
 
-use super::{clock, commands, copy, groups, leaving, navigation, picture, playback, rows, targets};
+use super::{clock, commands, copy, groups, leaving, navigation, picture, playback, register, rows, targets};
 use crate::{
     history::simulation::Stop,
     lists,
@@ -72,6 +72,8 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Heal => return commands::ask_words(model, &["heal"]),
         Action::ShowTab => return commands::tab(model, false),
         Action::CloseTab => return commands::tab(model, true),
+        Action::WriteRegister => return register::write(model),
+        Action::ReadRegister => return register::read(model),
         Action::Form(spec) if *spec == form::SUBMIT && model.is_throwaway => return commands::submit_sample(model),
         Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_stage() => {
             commands::open_submit_to_node(model)?;

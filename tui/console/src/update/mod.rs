@@ -17,6 +17,7 @@ pub(crate) mod navigation;
 pub(crate) mod palette;
 pub(crate) mod picture;
 pub(crate) mod playback;
+mod register;
 pub(crate) mod rows;
 pub(crate) mod targets;
 
@@ -124,7 +125,13 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
                 output.progress = clean(&text);
             }
         }
-        Body::Submit(act, step) => model.add_fact(Fact::Submit(act.0, step)),
+        Body::Submit(act, step) => {
+            if let Some(register) = &mut model.register {
+                register.sentence.clear();
+            }
+            model.add_fact(Fact::Submit(act.0, step));
+        }
+        Body::Register(act, call, answer) => register::answered(model, act, call, answer),
         Body::Bound(act, bound) => commands::bound(model, act, bound),
         Body::Done(act, outcome) => commands::done(model, act, outcome),
     }

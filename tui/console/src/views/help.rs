@@ -30,9 +30,10 @@ const ALL_KEYS_CELLS: usize = 12;
 const NAME_CELLS: usize = 16;
 
 /// Two keys that belong together share a line, so that the help fits a small screen.
-const PAIRS: [(&str, &str, &str); 3] = [
+const PAIRS: [(&str, &str, &str); 4] = [
     ("kill", "restart", "kill the marked nodes or the selected one; restart them"),
     ("cut", "heal", "cut them off from the others; heal all faults"),
+    ("write-x", "read-x", "write the next value of x to the selected node; read x there"),
     ("slower", "faster", "run the clock slower; faster"),
 ];
 

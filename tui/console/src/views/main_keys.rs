@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// With the cluster's clock at hand, these come first.
-const FIRST_WITH_CLOCK: [&str; 6] = ["pause", "event-on", "kill", "restart", "cut", "submit"];
+const FIRST_WITH_CLOCK: [&str; 8] = ["pause", "event-on", "kill", "restart", "cut", "submit", "write-x", "read-x"];
 
 pub(super) struct MainKey {
     /// The name of its binding; empty for a key of a lesson.
@@ -109,6 +109,7 @@ fn has_effect(model: &Model, action: Action, place: Place) -> bool {
         Action::Pause => place.list.is_none(),
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_stage(),
+        Action::WriteRegister | Action::ReadRegister => model.register.is_some(),
         Action::Back | Action::Copy => place.view == View::Page,
         _ => true,
     }

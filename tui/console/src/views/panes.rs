@@ -62,9 +62,7 @@ impl Panes<'_> {
         }
         let statuses = Vec::from_iter(world.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
         let faults = injected::describe(&statuses, &|id| world.name(NodeId(id)));
-        // The slow demo has no workers on purpose.
-        let is_intended = |kind| kind == Kind::FaultInjected || (kind == Kind::NoWorker && model.is_throwaway);
-        let problem = findings.into_iter().flatten().find(|finding| !is_intended(finding.kind));
+        let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
         if let Some(change) = nodes::change_of_members(model, overview) {
             (Tone::Warn, change)
         } else if !faults.is_empty() && model.is_live() && model.lesson.is_none() && model.allows(Action::Heal) {

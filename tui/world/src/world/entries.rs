@@ -86,6 +86,15 @@ impl Entries {
         self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Submit)
     }
 
+    /// Returns what a sentence calls an entry that an audience follows.
+    pub(super) fn noun(&self, id: EntryId) -> Option<&'static str> {
+        match self.0.get(&id)?.purpose {
+            EntryPurpose::Submit => Some("job"),
+            EntryPurpose::Keys => Some("write"),
+            _ => None,
+        }
+    }
+
     /// The entry at an index whose jobs were seen to be applied.
     pub(super) fn applied_at(&self, index: Index) -> Option<EntryId> {
         self.0.iter().find(|(id, content)| id.index == index && content.jobs.is_some()).map(|(id, _)| *id)

@@ -1,4 +1,4 @@
-//! The sentences about a job on its way through the logs, and about compaction. Only slow motion leaves the time to read them.
+//! The sentences about a job or a write on its way through the logs, and about compaction. Only slow motion leaves the time to read them.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -40,24 +40,31 @@ impl World {
 
     fn explain_log(&self, o: &Observation) -> Option<Caption> {
         let node = self.by_id(NodeId(o.node))?;
-        let has_job = |index| node.log.term_at(index).is_some_and(|term| self.entries.has_job(EntryId { term, index }));
+        let noun = |index| self.entries.noun(EntryId { term: node.log.term_at(Index(index))?, index: Index(index) });
         let leader_id = *self.checks.leaders.get(&Term(o.term))?;
         let leader = self.name(leader_id);
         let is_leader = node.id == Some(leader_id);
         Some(match o.what.as_ref()? {
-            What::Appended(new) if !has_job(Index(new.last)) => return None,
-            What::Committed(new) if !has_job(Index(new.index)) => return None,
-            What::Appended(_) if is_leader => {
-                (Tone::Plain, format!("{leader} adds a job to its log, and sends it to the others."))
+            What::Appended(new) if is_leader => {
+                (Tone::Plain, format!("{leader} adds a {} to its log, and sends it to the others.", noun(new.last)?))
             }
-            What::Appended(_) => (
-                Tone::Plain,
-                format!("Whoever gets the job from {leader} writes it to disk, and then acknowledges it."),
-            ),
-            What::Committed(_) if is_leader => {
-                (Tone::Good, format!("A majority has the job on disk, so {leader} commits it and answers the client."))
+            What::Appended(new) => {
+                let noun = noun(new.last)?;
+                (
+                    Tone::Plain,
+                    format!("Whoever gets the {noun} from {leader} writes it to disk, and then acknowledges it."),
+                )
             }
-            What::Committed(_) => (Tone::Good, format!("{leader} has told its followers that the job is committed.")),
+            What::Committed(new) if is_leader => {
+                let noun = noun(new.index)?;
+                (
+                    Tone::Good,
+                    format!("A majority has the {noun} on disk, so {leader} commits it and answers the client."),
+                )
+            }
+            What::Committed(new) => {
+                (Tone::Good, format!("{leader} has told its followers that the {} is committed.", noun(new.index)?))
+            }
             What::Compacted(log) => (
                 Tone::Plain,
                 format!("{} replaces its entries up to {} by a snapshot of their result.", node.name, log.index),

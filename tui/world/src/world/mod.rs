@@ -109,6 +109,8 @@ pub struct World {
     pub figures: Figures,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
+    /// The slow demo has no workers on purpose, so their absence is no problem.
+    pub expects_no_workers: bool,
     /// The current line of the scenario.
     pub script: String,
     /// Unix time of the current fact. Events of this console get this time.

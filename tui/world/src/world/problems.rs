@@ -16,7 +16,9 @@ impl World {
     pub fn problems(&self) -> Vec<Finding> {
         let members = self.nodes.iter().filter(|node| !self.gone(node));
         let witnesses: Vec<Witness<'_>> = members.filter_map(|node| self.witness(node)).collect();
-        diagnose(&witnesses)
+        let mut findings = diagnose(&witnesses);
+        findings.retain(|finding| !(self.expects_no_workers && finding.kind == Kind::NoWorker));
+        findings
     }
 
     /// Returns `None` until the first attempt to connect has ended.

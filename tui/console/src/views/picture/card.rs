@@ -14,7 +14,7 @@ use raftdeck_shared::{
 use ratatui::layout::Margin;
 
 use crate::{
-    model::{Hit, Model},
+    model::{Hit, Model, register},
     style::{
         text::{fit, width},
         theme::Tone,
@@ -57,17 +57,19 @@ impl Card<'_> {
         let mut first = self.name(cells.saturating_sub(if is_wide { BESIDE_NAME + 2 } else { 7 }));
         let mut second = Line::from(" ");
         match (canvas.height(), is_wide) {
-            (1, _) => first.extend([Span::raw(" "), self.term(), role]),
+            (1, _) => first.extend([Span::raw(" "), self.value().unwrap_or_else(|| self.term()), role]),
             (_, true) => {
                 first.extend([role].into_iter().chain(side));
                 let is_follower = self.node.last_status().is_some_and(|status| status.role() == Role::Follower);
                 let vote =
                     self.voted_for().filter(|_| is_follower).map(|name| format!(" for {name}")).unwrap_or_default();
+                // The value of x takes the room of the vote.
+                let vote = if self.value().is_some() { String::new() } else { vote };
                 second.extend(self.progress((cells - 1).saturating_sub(width(&vote))));
                 second.push_span(vote);
             }
             (_, false) => {
-                first.extend([Span::raw(" "), self.term()].into_iter().chain(side));
+                first.extend([Span::raw(" "), self.value().unwrap_or_else(|| self.term())].into_iter().chain(side));
                 second = role.into();
             }
         }
@@ -140,18 +142,27 @@ impl Card<'_> {
         self.model.skin.span(tone, Term(status.term).to_string())
     }
 
-    /// The term, and what the node waits for.
+    /// In the slow demo, the value of `x` that the node has applied.
+    fn value(&self) -> Option<Span<'static>> {
+        self.model.register.as_ref()?;
+        Some(self.model.skin.span(Tone::Title, register::applied(self.node)?))
+    }
+
+    /// The term, what the node waits for, and its value.
     fn progress(&self, cells: usize) -> Line<'static> {
         let term = self.term();
-        let room = cells.saturating_sub(term.width() + 1);
+        let value = self.value();
+        let room = cells.saturating_sub(term.width() + 1 + value.as_ref().map_or(0, |value| value.width() + 1));
         let (text, tone) = match self.node.live_status() {
             None => (String::new(), Tone::Dim),
             Some(status) => match status.role() {
                 Role::Leader if is_frozen(status) => ("as leader".into(), Tone::Dim),
                 Role::Leader => {
                     let share = self.overview.network.share_of(status.id());
+                    let short = format!("{}/{}", share.have, share.of);
+                    let long = format!("reaches {short}");
                     (
-                        format!("reaches {}/{}", share.have, share.of),
+                        if long.len() <= room { long } else { short },
                         if share.is_majority() { Tone::Good } else { Tone::Bad },
                     )
                 }
@@ -159,7 +170,9 @@ impl Card<'_> {
                 Role::Follower | Role::Unspecified => self.timer(status, room),
             },
         };
-        Line::from(vec![term, Span::raw(" "), self.model.skin.span(tone, fit(&text, room, false))])
+        let mut line = Line::from(vec![term, Span::raw(" "), self.model.skin.span(tone, fit(&text, room, false))]);
+        line.extend(value.into_iter().flat_map(|value| [Span::raw(" "), value]));
+        line
     }
 
     fn timer(&self, status: &Status, cells: usize) -> (String, Tone) {

@@ -1,0 +1,77 @@
+//! Writes `x` to the selected node of the slow demo, and reads it there.
+
+use raftdeck_control::{
+    commands::operation::only,
+    register::{Answer, Call},
+};
+use raftdeck_shared::ids::NodeId;
+
+use super::{commands, picture, targets};
+use crate::{
+    model::{
+        Model,
+        msg::{ActId, Effect},
+        register::Request,
+    },
+    style::{text::clean, theme::Tone},
+    world::{fact::Fact, node::Node},
+};
+
+/// Sends the next value. For a follower, it goes to the node that this follower takes for the leader, as after a redirect.
+pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let node = selected(model, "write-x")?;
+    let leader = node.live_status().and_then(|status| model.live.by_id(NodeId(status.leader)));
+    let (receiver, api) = match leader {
+        Some(leader) if leader.id != node.id => (format!("{}, the leader of {}", leader.name, node.name), &leader.api),
+        _ => (node.name.clone(), &node.api),
+    };
+    let api = api.clone();
+    let register = model.register.get_or_insert_default();
+    register.written += 1;
+    let value = register.written;
+    let act = begin(model, Request::Write { value, receiver, answer: None });
+    Ok(vec![Effect::Register { act, api, call: Call::Write(value) }])
+}
+
+pub(super) fn read(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let node = selected(model, "read-x")?;
+    let api = node.api.clone();
+    let act = begin(model, Request::Read { node: node.name.clone(), local: None, linearizable: None });
+    Ok([Call::LocalRead, Call::LinearizableRead].map(|call| Effect::Register { act, api: api.clone(), call }).into())
+}
+
+fn selected<'a>(model: &'a Model, action: &str) -> Result<&'a Node, String> {
+    if model.register.is_none() {
+        return Err(format!("{action} works only in `raftdeck demo --slow`"));
+    }
+    commands::check_live(model, action)?;
+    Ok(*only(action, &targets::nodes(model))?)
+}
+
+fn begin(model: &mut Model, request: Request) -> ActId {
+    picture::open(model);
+    model.unmark();
+    let act = model.next_act();
+    let register = model.register.get_or_insert_default();
+    register.sentence = request.sentence();
+    register.open.push((act.0, request));
+    act
+}
+
+pub(super) fn answered(model: &mut Model, act: ActId, call: Call, new: Answer) {
+    let Some(register) = &mut model.register else { return };
+    let Some(at) = register.open.iter().position(|(number, _)| *number == act.0) else { return };
+    let (_, request) = &mut register.open[at];
+    match (&mut *request, call) {
+        (Request::Write { answer, .. }, _) => *answer = Some(new),
+        (Request::Read { local, .. }, Call::LocalRead) => *local = Some(new),
+        (Request::Read { linearizable, .. }, _) => *linearizable = Some(new),
+    }
+    register.sentence = request.sentence();
+    if request.is_answered() {
+        register.open.remove(at);
+        let text = Vec::from_iter(register.sentence.iter().map(|(_, text)| text.as_str())).join(" ");
+        let tone = register.sentence.last().map_or(Tone::Plain, |(tone, _)| *tone);
+        model.add_fact(Fact::Own(tone, clean(&text)));
+    }
+}
