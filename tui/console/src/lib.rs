@@ -69,7 +69,10 @@ const STUCK_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     need_terminal("raftdeck watch --plain")?;
     let (sender, inbox) = sender();
-    let rpc = Rpc::open(target, &sender)?;
+    let mut rpc = Rpc::open(target, &sender)?;
+    if let Some(ledger) = &console_args.ledger {
+        rpc.follow_ledger(ledger.clone());
+    }
     open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, (sender, inbox), console_args).await
 }
 

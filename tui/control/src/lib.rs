@@ -7,6 +7,7 @@
 //! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
 //! - [`scenario`]: runs scenarios and lessons on a real cluster;
 //! - [`load`]: jobs that are submitted and followed to their end;
+//! - [`ledger`]: the demo's check that no job is lost or completes twice;
 //! - [`register`]: the key `x` that the slow demo writes and reads;
 //! - [`submission`]: an operator's submit, with each of its attempts;
 //! - [`text`]: what people type and read;
@@ -18,6 +19,7 @@ pub mod cluster;
 pub mod commands;
 pub mod failure;
 pub mod launch;
+pub mod ledger;
 pub mod legacy;
 pub mod load;
 pub mod node_names;

@@ -24,6 +24,8 @@ use raftdeck_control::{
         Shape, Terminal, new_file, ports,
         terminals::{OWN_TMUX, TMUX},
     },
+    ledger::Ledger,
+    read::Reader,
     signals::Signals,
 };
 use raftdeck_shared::cluster::{ClusterFile, NODES_MAX, Timing};
@@ -36,6 +38,9 @@ const HINT_SLOW: &str = "Try this: p stops time, ] steps on, x cuts off, w write
 
 /// Jobs per second.
 const RATE: u32 = 5;
+
+/// How long the check at the end waits for a leader, at normal speed.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Short leases: jobs of a killed node continue elsewhere while the operator still watches.
 const LEASE_MS: u64 = 2_000;
@@ -139,21 +144,33 @@ async fn show(
     }
     let nodes = create(&file, terminal)?;
     let target = Target::of_directory(&nodes.directory);
+    let ledger = Arc::new(Ledger::default());
+    let read_timeout = file.timing.stretch(FINAL_READ_TIMEOUT);
+    let reader = Reader::new(target.clone(), target.client()?, read_timeout);
     // In slow motion, the only jobs are those of the presenter, so that each entry can be followed.
     let workload = if args.slow {
         signals.or("demo", nodes.start_without_leader()).await?;
         None
     } else {
         signals.or("demo", nodes.start()).await?;
-        let shop = super::shop::start(Arc::new(target.client()?), RATE, LEASE_MS);
+        let mut shop = super::shop::start(Arc::new(target.client()?), Arc::clone(&ledger), RATE, LEASE_MS);
+        let ledger = Arc::clone(&ledger);
+        let reader = reader.clone();
+        shop.spawn(async move { ledger.keep_checking(&reader).await });
         Some((shop, signals.or("demo", super::showcase::start(&target)).await?))
     };
     let hint = if args.slow { HINT_SLOW } else { HINT };
-    let console_args =
-        &ConsoleArgs { hint: Some(hint), is_throwaway: true, is_slow_demo: args.slow, ..console_args.clone() };
+    let console_args = &ConsoleArgs {
+        hint: Some(hint),
+        is_throwaway: true,
+        is_slow_demo: args.slow,
+        ledger: Some(Arc::clone(&ledger)),
+        ..console_args.clone()
+    };
     // The console ends by the same signals, and restores the terminal first.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?;
     drop(workload);
-    Ok(Summary::new(&nodes.faults()))
+    let tally = ledger.final_check(&reader, read_timeout).await;
+    Ok(Summary::new(&nodes.faults(), &tally))
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_control::cluster::CALL_TIMEOUT;
+use raftdeck_control::{cluster::CALL_TIMEOUT, ledger::Ledger};
 use raftdeck_shared::{
     client::Client,
     wire::NewJob,
@@ -16,8 +16,8 @@ use tokio::{
 
 const FIRST_ORDER: u64 = 1_000;
 
-/// Submits and runs so many jobs a second, until the result is dropped.
-pub(super) fn start(client: Arc<Client>, rate: u32, lease_ms: u64) -> JoinSet<()> {
+/// Submits and runs this many jobs a second, and enters each into the ledger, until the result is dropped.
+pub(super) fn start(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32, lease_ms: u64) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for name in ["shop-1", "shop-2"] {
         let worker = Worker::new(name, Arc::clone(&client), Options { lease_ms, ..Options::default() })
@@ -27,16 +27,19 @@ pub(super) fn start(client: Arc<Client>, rate: u32, lease_ms: u64) -> JoinSet<()
             .handle("build_report", build_report);
         tasks.spawn(async { drop(worker.run(std::future::pending::<()>()).await) });
     }
-    tasks.spawn(submit(client, rate));
+    tasks.spawn(submit(client, ledger, rate));
     tasks
 }
 
-async fn submit(client: Arc<Client>, rate: u32) {
+async fn submit(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32) {
     let mut ticks = interval(Duration::from_secs(1) / rate);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for job in (FIRST_ORDER..).flat_map(jobs_of_order) {
         ticks.tick().await;
-        let _ = client.submit(job, CALL_TIMEOUT).await; // The operator may break the cluster at any time.
+        // The operator may break the cluster at any time. A submit that fails has promised nothing.
+        if let Ok(submitted) = client.submit(job, CALL_TIMEOUT).await {
+            ledger.add(submitted.id, submitted.index);
+        }
     }
 }
 

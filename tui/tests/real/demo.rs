@@ -1,10 +1,17 @@
 //! The demo in a real terminal, with its nodes in tabs and panes.
 
-use std::{fs, path::PathBuf};
+use std::{fs, path::PathBuf, time::Duration};
 
-use raftdeck_control::launch::{ClusterDirectory, process::Process};
+use raftdeck_control::{
+    cluster::Target,
+    launch::{ClusterDirectory, process::Process},
+    ledger::{Ledger, Tally},
+    read::Reader,
+};
+use raftdeck_shared::wire::NewJob;
 use raftdeck_test_support::{
     admission,
+    cluster::Cluster,
     directory::TestDirectory,
     process,
     wait::{block_for, wanted},
@@ -63,6 +70,7 @@ impl Demo {
 fn panes_outside_tmux_get_their_own_and_q_closes_everything() {
     let Some(demo) = Demo::start("demo-panes", (160, 45), "-u TMUX -u TMUX_PANE", "--nodes 3 --panes") else { return };
     demo.shows("★ leader");
+    demo.terminal.until("a checked job", |screen| screen.contains("✓ 0 lost") && !screen.contains(" 0 completed  "));
     assert!(demo.second_terminal("kill n2").starts_with("error: no cluster"), "only --demo addresses it");
     assert!(demo.second_terminal("--demo kill n2").starts_with("n2 killed"));
     demo.shows("n2 was killed; enter closes this");
@@ -73,6 +81,7 @@ fn panes_outside_tmux_get_their_own_and_q_closes_everything() {
     demo.terminal.keys(&["q"]);
     let screen = demo.shows("ended 0");
     assert!(screen.contains("You injected 1 fault:\n  kill n2\n"), "{screen}");
+    assert!(screen.contains("Verdict: no job was lost, and none completed twice."), "{screen}");
     assert!(!nodes.iter().any(Process::is_alive));
     assert_eq!(demo.directories(), [] as [PathBuf; 0]);
 }
@@ -91,4 +100,31 @@ fn nodes_and_their_tabs_end_when_the_demo_is_killed() {
         wanted(demo.windows(), |windows| windows.lines().skip(1).eq(["editor"]))
     });
     assert!(demo.second_terminal("--demo status").starts_with("error: no demo is running"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_ledger_tells_a_lost_job_from_a_purged_one_and_needs_a_quorum() {
+    let cluster = Cluster::with_options("--nodes 1");
+    let target = Target::of_directory(&ClusterDirectory::open(&cluster.path("")).unwrap());
+    let reader = Reader::new(target.clone(), target.client().unwrap(), TIMEOUT);
+    let ledger = Ledger::default();
+    let job = reader.client.submit(NewJob { handler: "echo".into(), ..NewJob::default() }, TIMEOUT).await.unwrap();
+    ledger.add(job.id, job.index);
+    cluster.until("jobs --state completed", "echo").await;
+    let clean = Tally { acknowledged: 1, completed: 1, ..Tally::default() };
+    assert_eq!(ledger.final_check(&reader, TIMEOUT).await, clean);
+
+    // To the ledger, a job that the cluster has never had is one that it has lost.
+    ledger.add(job.id + 1, job.index);
+    let planted = Tally { acknowledged: 2, lost: 1, ..clean };
+    assert_eq!(ledger.final_check(&reader, TIMEOUT).await, planted);
+
+    cluster.run("purge --state completed");
+    assert!(cluster.call(&["job", &job.id.to_string()]).code != 0);
+    assert_eq!(ledger.final_check(&reader, TIMEOUT).await, planted);
+
+    ledger.add(job.id + 2, job.index);
+    cluster.run("down");
+    let unconfirmed = Tally { acknowledged: 3, is_unconfirmed: true, ..planted };
+    assert_eq!(ledger.final_check(&reader, Duration::from_millis(100)).await, unconfirmed);
 }

@@ -259,6 +259,7 @@ impl EventLoop {
             hint: None,
             is_throwaway: false,
             is_slow_demo: false,
+            ledger: None,
             ..self.console_args.clone()
         };
         let (sender, inbox) = streams::sender();

@@ -10,6 +10,7 @@ use raftdeck_control::{
     caller::Caller,
     cluster::{Target, temporary},
     launch::{ClusterDirectory, Log},
+    ledger::Ledger,
     register,
 };
 use raftdeck_shared::{
@@ -82,6 +83,21 @@ impl Rpc {
         };
         target.addresses().enumerate().for_each(|(at, api)| rpc.reach(Slot(at), &api));
         Ok(rpc)
+    }
+
+    /// Enters the jobs that this console submits into the demo's ledger, and passes on each new tally.
+    pub(crate) fn follow_ledger(&mut self, ledger: Arc<Ledger>) {
+        let mut tally = ledger.subscribe();
+        self.runner.ledger = Some(ledger);
+        let sender = self.sender.clone();
+        task::spawn(async move {
+            while tally.changed().await.is_ok() {
+                let body = Body::Tally(*tally.borrow_and_update());
+                if sender.queue.send(Msg { at: sender.clock.now(), body }).await.is_err() {
+                    return;
+                }
+            }
+        });
     }
 
     /// Ends the streams and the commands.

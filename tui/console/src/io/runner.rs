@@ -16,7 +16,8 @@ use raftdeck_control::{
     cluster::Target,
     commands::{Command, Context, Runs, Shown, child},
     failure::Failure,
-    submission::Step,
+    ledger::Ledger,
+    submission::{Step, Told},
 };
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
@@ -45,6 +46,8 @@ pub(super) struct Runner {
     /// The signal that stops a command, for each one that has not ended and can be stopped.
     stops: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
     turns: Arc<Semaphore>,
+    /// Gets the jobs that the demo's console submits.
+    pub(super) ledger: Option<Arc<Ledger>>,
 }
 
 enum Ended<T> {
@@ -54,7 +57,7 @@ enum Ended<T> {
 
 impl Runner {
     pub(super) fn new(target: Target, sender: EventSender) -> Runner {
-        Runner { target, sender, stops: Arc::default(), turns: Arc::new(Semaphore::new(PARALLEL_MAX)) }
+        Runner { target, sender, stops: Arc::default(), turns: Arc::new(Semaphore::new(PARALLEL_MAX)), ledger: None }
     }
 
     fn stops(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Notify>>> {
@@ -153,6 +156,9 @@ impl Runner {
             }
             let steps = std::mem::take(&mut *pipe.steps.lock().expect("no holder panics"));
             for step in steps {
+                if let (Some(ledger), Step::Ended(Told::Done { job, index })) = (&self.ledger, &step) {
+                    ledger.add_unless_known(*job, *index);
+                }
                 self.send(Body::Submit(act, step)).await;
             }
             if let Ok(ended) = ended {

@@ -1,9 +1,10 @@
 //! The options of the console, and the model that follows from them.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use raftdeck_control::{
     cluster::{ClusterArgs, Member, Target},
+    ledger::Ledger,
     text::zone::Zone,
     verbs::Verbs,
 };
@@ -53,6 +54,9 @@ pub struct ConsoleArgs {
     /// The cluster is that of the slow demo. It has no workers, and its presenter can write and read `x`.
     #[arg(skip)]
     pub is_slow_demo: bool,
+    /// The demo's record of its jobs. The console shows the tally, and enters the jobs that it submits.
+    #[arg(skip)]
+    pub ledger: Option<Arc<Ledger>>,
 }
 
 /// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
@@ -97,6 +101,8 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     model.now = now;
     if console_args.is_slow_demo {
         model.begin_slow_demo();
+    } else {
+        model.tally = console_args.ledger.as_ref().map(|ledger| *ledger.subscribe().borrow());
     }
     if let Some(target) = target {
         (model.is_local, model.flags) = (target.directory.is_some(), target.flags.clone());

@@ -26,6 +26,7 @@ use std::{
 use crossterm::event::KeyEvent;
 use raftdeck_control::{
     commands::{Command, Verb},
+    ledger::Tally,
     verbs::Verbs,
 };
 use raftdeck_shared::{
@@ -317,6 +318,8 @@ pub(crate) struct Model {
     pub(crate) is_throwaway: bool,
     /// Only the slow demo writes `x`, and shows the value of a key in the picture.
     pub(crate) register: Option<Register>,
+    /// What has become of the demo's jobs. The slow demo checks its few jobs only at its end.
+    pub(crate) tally: Option<Tally>,
     /// The options of the command line that name this cluster.
     pub(crate) flags: Vec<String>,
     pub(crate) mouse: bool,

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
-use raftdeck_control::{commands::Command, register, submission::Step};
+use raftdeck_control::{commands::Command, ledger::Tally, register, submission::Step};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{ClusterClock, JournalPage, SentMessage},
@@ -55,6 +55,8 @@ pub enum Body {
     Progress(ActId, String),
     /// A submit has asked a node, or has got an answer.
     Submit(ActId, Step),
+    /// The demo has checked its jobs again.
+    Tally(Tally),
     /// A node has answered a write or a read of `x`.
     Register(ActId, register::Call, register::Answer),
     /// The commands of a question are bound to what the cluster has now.

@@ -24,6 +24,7 @@ mod problems;
 mod screens;
 mod simulated;
 mod simulation;
+mod tally;
 mod targets;
 mod text;
 mod verbs;

@@ -131,6 +131,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
             }
             model.add_fact(Fact::Submit(act.0, step));
         }
+        Body::Tally(tally) => model.tally = Some(tally),
         Body::Register(act, call, answer) => register::answered(model, act, call, answer),
         Body::Bound(act, bound) => commands::bound(model, act, bound),
         Body::Done(act, outcome) => commands::done(model, act, outcome),

@@ -38,6 +38,7 @@ mod problems;
 mod queues;
 mod stage;
 mod tabs;
+mod tally;
 mod timeline;
 mod votes;
 mod work;
@@ -88,6 +89,11 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
     tabs::draw_bar(model, canvas.part(bar));
     let findings = (!model.is_teaching()).then(|| model.shown().problems());
     header::draw(model, &overview, findings.as_deref(), canvas.part(top));
+    let whole = tabs.union(body);
+    let [body, tally_row] = rows(body, [FILL, Length(model.tally.is_some().into())]);
+    if let Some(tally) = &model.tally {
+        tally::draw(model, tally, canvas.part(tally_row));
+    }
     let [view, lesson] = rows(body, [FILL, Length(lesson::height(model, body.width))]);
     // The upper border of a lesson is the lower one of the view.
     let panes = Rect { height: (view.height + 1).min(body.height), ..view };
@@ -101,12 +107,11 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
     lesson::draw(model, canvas.part(lesson));
     // A pause must not move the panes, so its timeline lies on their lower border. The overview has that of its graph.
     if model.playback.is_some() && model.lesson.is_none() && !model.is_overview() {
-        timeline::draw_position(model, canvas.part(Rect { y: bar.y - 1, ..bar }.inner(Margin::new(1, 0))));
+        timeline::draw_position(model, canvas.part(Rect { y: body.bottom() - 1, ..bar }.inner(Margin::new(1, 0))));
     }
     if let Some(flight) = model.opened_flight() {
         picture::message::draw_details(model, &flight, canvas.part(body));
     }
-    let whole = tabs.union(body);
     let body = tabs.union(panes);
     footer::keys(model, canvas.part(bottom));
     match &model.dialog {

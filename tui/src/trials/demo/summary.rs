@@ -1,6 +1,10 @@
 //! What the demo prints when its console has ended.
 
-use raftdeck_control::{failure::Failure, text::count};
+use raftdeck_control::{
+    failure::Failure,
+    ledger::Tally,
+    text::{count, count_jobs},
+};
 use raftdeck_shared::plain::plain;
 use serde::{Deserialize, Serialize};
 
@@ -13,12 +17,33 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn new(faults: &[String]) -> Summary {
+    pub(super) fn new(faults: &[String], tally: &Tally) -> Summary {
         let mut lines = vec![match faults.len() {
             0 => "You injected no faults.".to_owned(),
             faults => format!("You injected {}:", count(faults, "fault")),
         }];
         lines.extend(faults.iter().map(|fault| format!("  {}", plain(fault))));
+        if tally.acknowledged == 0 {
+            lines.push("The cluster acknowledged no jobs, so there were none to check.".into());
+            return Summary { lines, error: None };
+        }
+        lines.push(format!(
+            "The cluster acknowledged {}: {} completed, {} failed, {} still under way.",
+            count_jobs(tally.acknowledged),
+            tally.completed,
+            tally.ended_otherwise,
+            tally.open()
+        ));
+        if tally.is_broken() {
+            let error = format!("demo: {} lost, {} completed twice", count_jobs(tally.lost), tally.completed_twice);
+            return Summary { lines, error: Some(error) };
+        }
+        let verdict = if tally.is_unconfirmed {
+            "Verdict: cannot tell, because no quorum answered the last check."
+        } else {
+            "Verdict: no job was lost, and none completed twice."
+        };
+        lines.push(verdict.into());
         Summary { lines, error: None }
     }
 

@@ -1,0 +1,44 @@
+//! The demo's line about its jobs.
+
+use raftdeck_control::ledger::Tally;
+use ratatui::{buffer::Buffer, layout::Rect};
+
+use super::fixture::TestConsole;
+use crate::{model::msg::Body, style::theme::Tone, views};
+
+const CLEAN: Tally =
+    Tally { acknowledged: 431, completed: 420, ended_otherwise: 4, lost: 0, completed_twice: 0, is_unconfirmed: false };
+
+/// Returns the line of a tally at 80x24, and whether a part of it is red.
+fn line(console: &mut TestConsole, tally: Tally) -> (String, bool) {
+    console.tell(Body::Tally(tally));
+    let mut buffer = Buffer::empty(Rect::new(0, 0, 80, 24));
+    views::render(&console.model, buffer.area, &mut buffer);
+    let cells = Vec::from_iter((0..80).map(|column| &buffer[(column, 21)]));
+    let red = console.model.skin.style(Tone::Bad).fg;
+    (
+        String::from_iter(cells.iter().map(|cell| cell.symbol())).trim().to_owned(),
+        cells.iter().any(|cell| Some(cell.fg) == red),
+    )
+}
+
+#[test]
+fn a_lost_job_and_a_second_completion_each_turn_the_tally_red() {
+    let mut console = TestConsole::healthy();
+    assert!(!console.draw(80, 24).contains("So far"), "only the demo has a tally");
+    let clean = "So far: 431 acknowledged, 420 completed  ✓ 0 lost  ✓ 0 completed twice";
+    assert_eq!(line(&mut console, CLEAN), (clean.to_owned(), false));
+    assert_eq!(line(&mut console, Tally { lost: 1, ..CLEAN }), (clean.replace("✓ 0 lost", "✗ 1 lost"), true));
+    let twice = clean.replace("✓ 0 completed", "✗ 1 completed");
+    assert_eq!(line(&mut console, Tally { completed_twice: 1, ..CLEAN }), (twice, true));
+}
+
+#[test]
+fn without_a_quorum_the_tally_cannot_tell_but_a_loss_stays_red() {
+    let unknown = "So far: 431 acknowledged, 420 completed  cannot tell without a quorum";
+    let mut console = TestConsole::healthy();
+    assert_eq!(line(&mut console, Tally { is_unconfirmed: true, ..CLEAN }), (unknown.to_owned(), false));
+    (1..=5).for_each(|node| console.lose(node));
+    assert_eq!(line(&mut console, CLEAN), (unknown.to_owned(), false));
+    assert!(line(&mut console, Tally { lost: 1, ..CLEAN }).1);
+}
