@@ -9,8 +9,14 @@ from programs import Programs, wait_for
 from screenshots import draw
 from terminal import SESSION, Terminal, opened
 
-# The order in which the cursor visits the nodes.
-CARDS = ["n1", "n5", "n2", "n4", "n3"]
+# The arrow keys that lead from n1 to each node.
+ARROWS = {
+    "n1": [],
+    "n2": ["Right", "Right"],
+    "n3": ["Right", "Right", "Down"],
+    "n4": ["Left", "Left", "Down"],
+    "n5": ["Left", "Left"],
+}
 
 
 def step_to(terminal: Terminal, pattern: str) -> re.Match[str]:
@@ -29,7 +35,7 @@ def main() -> None:
         terminal.expect(r"(?s)(members\].*){5}")
         terminal.press("p")
         leader = step_to(terminal, r"(n\d) LEADER")[1]
-        terminal.press("g", *["Down"] * CARDS.index(leader), "x")
+        terminal.press("g", *ARROWS[leader], "x")
         terminal.expect(f"{leader} STALE")
         terminal.press("s")
         terminal.expect("stored on 1 of 5")
