@@ -38,7 +38,7 @@ pub async fn call(target: &Target, api: &str, call: Call) -> Answer {
     match time::timeout(target, TIMEOUT, send(KvClient::new(channel), call)).await {
         Some(Ok(value)) => Ok(value),
         Some(Err(status)) if status.code() == Code::Unavailable && status.message() == NO_LEADER => {
-            Err(ClientError::NotDone("no majority".into()))
+            Err(ClientError::NotDone("no leader with a majority".into()))
         }
         Some(Err(status)) => Err(error_of_attempt(&status)),
         None => Err(ClientError::Unknown(format!("no reply within {} s", TIMEOUT.as_secs()))),

@@ -98,7 +98,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     }
     raftdeck_console::need_terminal("raftdeck demo --json")?;
     let summary = if terminal.as_ref().is_some_and(Terminal::is_own_tmux) {
-        own_tmux::run(args.place.shape().unwrap_or(Shape::Tab), out.columns.unwrap_or_default(), &mut signals).await?
+        own_tmux::run(args.place.shape().unwrap_or(Shape::Tab), &mut signals).await?
     } else {
         show(args, file, terminal.as_ref(), console_args, &mut signals).await?
     };

@@ -251,7 +251,7 @@ fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
     stage.on(&new, "a");
     stage.step_to(&format!("{new} has x=3 locally. Linearizable read: x=3."));
     stage.on(&old, "a");
-    stage.step_to(&format!("{old} has x=1 locally. Linearizable read: refused, no majority."));
+    stage.step_to(&format!("{old} has x=1 locally. Linearizable read: refused, no leader with a majority."));
 
     stage.terminal.keys(&["H"]);
     stage.step_until("x=3 on all cards", |screen| cards_with(screen, "x=3") == 3);

@@ -86,3 +86,23 @@ async fn a_node_in_a_tab_gets_the_settings_of_the_shell_that_restarts_it() {
     terminal.until("the restart", |screen| screen.contains("n1 restarted"));
     assert_eq!(cluster.wait_for_leader().await.memory.unwrap().budget_bytes, 321 * raftdeck_shared::wire::MB);
 }
+
+#[test]
+fn panes_share_a_column_beside_the_caller_and_leave_the_layout_as_it_was() {
+    let cluster = Cluster::with_options("--nodes 3");
+    cluster.run("down");
+    let Some(terminal) = Terminal::open("panes", (80, 48)) else { return };
+    terminal.tmux(&["split-window", "-v", "-b", "-d", "cat"]);
+    let panes = || {
+        let sizes = terminal.tmux(&["list-panes", "-F", "#{pane_width}x#{pane_height}"]).stdout;
+        Vec::from_iter(String::from_utf8(sizes).unwrap().lines().map(str::to_owned))
+    };
+    let before = panes();
+    terminal.run(&format!("{} --dir {} up --panes", env!("CARGO_BIN_EXE_raftdeck"), cluster.path("").display()));
+    terminal.until("the start", |screen| screen.contains("3 nodes started"));
+    let [other, caller, nodes @ ..] = &panes()[..] else { panic!("too few panes") };
+    assert_eq!((other, caller), (&before[0], &before[1].replace("80x", "60x")));
+    assert!(nodes.len() == 3 && nodes.iter().all(|size| ["19x6", "19x7", "19x8"].contains(&&**size)), "{nodes:?}");
+    cluster.run("down");
+    terminal.until("the layout of before", |_| panes() == before);
+}

@@ -21,8 +21,8 @@ use crossterm::{
     cursor, event, execute, queue,
     style::Colored,
     terminal::{
-        BeginSynchronizedUpdate, EndSynchronizedUpdate, EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode,
-        enable_raw_mode,
+        BeginSynchronizedUpdate, Clear, ClearType, EndSynchronizedUpdate, EnterAlternateScreen, LeaveAlternateScreen,
+        disable_raw_mode, enable_raw_mode,
     },
 };
 use ratatui::{
@@ -132,7 +132,10 @@ impl Drop for Screen {
 fn take() -> io::Result<()> {
     enable_raw_mode()?;
     ENTERED.store(true, Ordering::SeqCst);
-    execute!(io::stdout(), EnterAlternateScreen, event::EnableBracketedPaste, cursor::Hide).inspect_err(|_| leave())
+    // By default, GNU screen has no alternate screen, so the shell's text is still there.
+    let clear = Clear(ClearType::All);
+    execute!(io::stdout(), EnterAlternateScreen, clear, event::EnableBracketedPaste, cursor::Hide)
+        .inspect_err(|_| leave())
 }
 
 /// Restores the terminal. Errors are ignored, because the process ends anyway.
@@ -144,6 +147,8 @@ pub(crate) fn leave() {
             event::DisableBracketedPaste,
             event::DisableMouseCapture,
             event::DisableFocusChange,
+            Clear(ClearType::All),
+            cursor::MoveTo(0, 0),
             LeaveAlternateScreen,
             cursor::Show
         );

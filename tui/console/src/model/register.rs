@@ -17,8 +17,8 @@ pub(crate) struct Register {
     pub(crate) written: u64,
     /// The requests that still wait for an answer, each with its number.
     pub(crate) open: Vec<(u64, Request)>,
-    /// The sentence about the request to which something happened last, until a job takes its place.
-    pub(crate) sentence: Vec<Phrase>,
+    /// The newest request with its number, until a job takes its place below the logs.
+    pub(crate) shown: Option<(u64, Request)>,
 }
 
 #[derive(Clone, Debug)]

@@ -15,7 +15,7 @@ use super::fixture::{TestConsole, status};
 use crate::{
     model::{
         lesson::{LessonState, News},
-        msg::{Body, Effect},
+        msg::{ActId, Body, Effect},
         register::Register,
     },
     update::clock,
@@ -240,6 +240,13 @@ fn only_the_slow_demo_writes_x_and_shows_its_value() {
     }));
     assert_eq!(writes, [1, 2].map(|value| ("127.0.0.1:7102".to_owned(), Call::Write(value))));
     assert!(console.draw(80, 24).contains("Write x=2 to n2, the leader of n1: waiting for a majority."));
+
+    console.tell(Body::Register(ActId(1), Call::Write(1), Ok(Some("1".into()))));
+    let screen = console.draw(80, 24);
+    assert!(
+        screen.contains("x=2 to n2, the leader of n1: waiting")
+            && screen.contains("x=1 to n2, the leader of n1: committed")
+    );
 
     console.model.read_only = true;
     assert!(!console.keys("w").iter().any(|effect| matches!(effect, Effect::Register { .. })));

@@ -127,7 +127,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
         }
         Body::Submit(act, step) => {
             if let Some(register) = &mut model.register {
-                register.sentence.clear();
+                register.shown = None;
             }
             model.add_fact(Fact::Submit(act.0, step));
         }

@@ -45,7 +45,8 @@ fn selected<'a>(model: &'a Model, action: &str) -> Result<&'a Node, String> {
         return Err(format!("{action} works only in `raftdeck demo --slow`"));
     }
     commands::check_live(model, action)?;
-    Ok(*only(action, &targets::nodes(model))?)
+    let node = *only(action, &targets::nodes(model))?;
+    if node.connected() { Ok(node) } else { Err(format!("{} is down", node.name)) }
 }
 
 fn begin(model: &mut Model, request: Request) -> ActId {
@@ -53,7 +54,7 @@ fn begin(model: &mut Model, request: Request) -> ActId {
     model.unmark();
     let act = model.next_act();
     let register = model.register.get_or_insert_default();
-    register.sentence = request.sentence();
+    register.shown = Some((act.0, request.clone()));
     register.open.push((act.0, request));
     act
 }
@@ -67,11 +68,20 @@ pub(super) fn answered(model: &mut Model, act: ActId, call: Call, new: Answer) {
         (Request::Read { local, .. }, Call::LocalRead) => *local = Some(new),
         (Request::Read { linearizable, .. }, _) => *linearizable = Some(new),
     }
-    register.sentence = request.sentence();
-    if request.is_answered() {
-        register.open.remove(at);
-        let text = Vec::from_iter(register.sentence.iter().map(|(_, text)| text.as_str())).join(" ");
-        let tone = register.sentence.last().map_or(Tone::Plain, |(tone, _)| *tone);
-        model.add_fact(Fact::Own(tone, clean(&text)));
+    let shown = register.shown.as_mut().filter(|(number, _)| *number == act.0);
+    let is_shown = shown.is_some();
+    if let Some((_, shown)) = shown {
+        shown.clone_from(request);
     }
+    if !request.is_answered() {
+        return;
+    }
+    let sentence = register.open.remove(at).1.sentence();
+    let text = clean(&Vec::from_iter(sentence.iter().map(|(_, text)| text.as_str())).join(" "));
+    let tone = sentence.last().map_or(Tone::Plain, |(tone, _)| *tone);
+    // A late answer must not replace the request that the presenter has just made.
+    if !is_shown {
+        model.notify(tone, text.clone());
+    }
+    model.add_fact(Fact::Own(tone, text));
 }

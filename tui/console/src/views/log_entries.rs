@@ -92,8 +92,8 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     let (world, skin) = (model.shown(), &model.skin);
     let has_ruler = rows > world.nodes.iter().filter(|node| world.has_replica(node)).count();
     let has_ruler_in_border = model.is_stage() && !has_ruler && !world.has_groups();
-    let job = match &model.register {
-        Some(register) if model.playback.is_none() && !register.sentence.is_empty() => register.sentence.clone(),
+    let job = match model.register.as_ref().and_then(|register| register.shown.as_ref()) {
+        Some((_, request)) if model.playback.is_none() => request.sentence(),
         _ => world.followed_job(overview, model.is_stage()),
     };
     let (tone, state) = match (model.log_held, job.first()) {

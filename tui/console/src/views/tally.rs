@@ -6,13 +6,13 @@ use super::canvas::{Canvas, Line, Span};
 use crate::{model::Model, style::theme::Tone};
 
 /// From this width on, the line also counts the jobs that have not completed.
-const WIDTH_WORDY: usize = 116;
+const WIDTH_WORDY: usize = 120;
 
 pub(super) fn draw(model: &Model, tally: &Tally, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let mut counts = format!(" So far: {} acknowledged, {} completed", tally.acknowledged, tally.completed);
     if canvas.width() >= WIDTH_WORDY {
-        counts += &format!(", {} failed, {} under way", tally.ended_otherwise, tally.open());
+        counts += &format!(", {} failed or cancelled, {} under way", tally.ended_otherwise, tally.open());
     }
     let promise = |count: u64, what: &str| {
         let (tone, mark) = if count == 0 { (Tone::Good, skin.glyphs.good) } else { (Tone::Bad, skin.glyphs.bad) };

@@ -46,7 +46,7 @@ use super::{
     ports::Pair,
     process::{self, Process},
     tab::Tab,
-    terminal::{Shape, Terminal},
+    terminal::{Column, Shape, Terminal},
 };
 use crate::{caller::Caller, node_names::find_node};
 
@@ -258,7 +258,10 @@ impl ClusterDirectory {
         let launch = self.launch(node)?;
         match terminal {
             None => Ok(vec![[vec![launch.program], launch.arguments].concat()]),
-            Some(terminal) => Tab::plan(terminal, &self.home(node), is_first),
+            Some(terminal) => {
+                let remaining = self.file.nodes.iter().skip_while(|other| other.id != node.id).count();
+                Tab::plan(terminal, &self.home(node), is_first, remaining)
+            }
         }
     }
 
@@ -300,7 +303,10 @@ impl ClusterDirectory {
     pub fn open_tab(&self, node: &NodeEntry, terminal: &Terminal) -> Result<Tab, String> {
         let home = self.home(node);
         fs::create_dir_all(&home).map_err(|e| format!("{}: cannot write {}: {e}", node.name, home.display()))?;
-        Tab::open(terminal, &home)
+        let tabs = Vec::from_iter(self.file.nodes.iter().filter_map(|other| self.tab(other)));
+        let above = tabs.iter().rfind(|tab| tab.terminal == *terminal).map_or("", |tab| &tab.id);
+        let remaining = self.file.nodes.len().saturating_sub(tabs.len()).max(1);
+        Tab::open(terminal, &home, Column { above, remaining })
     }
 
     pub fn show_tab(&self, node: &NodeEntry) -> Result<String, String> {

@@ -18,7 +18,7 @@ use super::{
     binary,
     keeper::{self, Launch, Launched, Opened},
     process::Process,
-    terminal::{Shape, Terminal, Values},
+    terminal::{Column, Shape, Terminal, Values},
 };
 
 /// The file in a node's data directory that describes its tab.
@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Tab {
     pub terminal: Terminal,
     keeper: Process,
-    id: String,
+    pub(super) id: String,
     /// The data directory of the node. A copy of that directory does not own the tab.
     home: PathBuf,
 }
@@ -57,12 +57,12 @@ impl Tab {
     }
 
     /// Opens a tab in which no node runs yet.
-    pub(super) fn open(terminal: &Terminal, home: &Path) -> Result<Tab, String> {
+    pub(super) fn open(terminal: &Terminal, home: &Path, column: Column<'_>) -> Result<Tab, String> {
         let name = keeper::node_name(home);
         let command = keeper_command(home)?;
         let report = home.join(keeper::OPENED);
         let _ = fs::remove_file(&report); // It may be left from an earlier tab.
-        let values = Values { name: &name, command: &command, id: "" };
+        let values = Values { name: &name, command: &command, id: "", column };
         let mut opened: Opened =
             terminal.open(values, || keeper::read(&report)).map_err(|why| format!("{name}: {why}"))?;
         let id = terminal.id_variable().and_then(|variable| opened.ids.remove(variable)).unwrap_or_default();
@@ -73,9 +73,16 @@ impl Tab {
     }
 
     /// Returns the command lines of [`Tab::open`]. `is_first`: there is no session with tabs yet.
-    pub(super) fn plan(terminal: &Terminal, home: &Path, is_first: bool) -> Result<Vec<Vec<String>>, String> {
+    pub(super) fn plan(
+        terminal: &Terminal,
+        home: &Path,
+        is_first: bool,
+        remaining: usize,
+    ) -> Result<Vec<Vec<String>>, String> {
+        const NEW_ID: &str = "<ID>";
+        let column = Column { above: if is_first { "" } else { NEW_ID }, remaining };
         let name = keeper::node_name(home);
-        terminal.plan(Values { name: &name, command: &keeper_command(home)?, id: "<ID>" }, is_first)
+        terminal.plan(Values { name: &name, command: &keeper_command(home)?, id: NEW_ID, column }, is_first)
     }
 
     /// Starts a node in this tab, once the previous one has ended.
@@ -100,7 +107,7 @@ impl Tab {
     }
 
     pub(super) fn focus(&self) -> Result<(), String> {
-        self.terminal.focus(Values { name: &keeper::node_name(&self.home), command: &[], id: &self.id })
+        self.terminal.focus(Values { name: &keeper::node_name(&self.home), id: &self.id, ..Values::default() })
     }
 
     pub(super) fn close(&self) {

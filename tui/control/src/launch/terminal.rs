@@ -18,6 +18,11 @@ use crate::{terminal_input, text::shell_line};
 /// How long a terminal may take to open a tab. A graphical one may have to start first.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The column of the nodes gets this many eighths of the caller's width, but leaves the console its minimum if it can.
+const NODE_EIGHTHS: u16 = 3;
+const NODE_COLUMNS_MIN: u16 = 10;
+const CONSOLE_COLUMNS_MIN: u16 = 60;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running terminal, and what is opened in it for a node.
@@ -43,6 +48,16 @@ pub(super) struct Values<'a> {
     pub(super) name: &'a str,
     pub(super) command: &'a [String],
     pub(super) id: &'a str,
+    pub(super) column: Column<'a>,
+}
+
+/// The place of a new pane in the column of the nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Column<'a> {
+    /// The id of the lowest pane so far; empty if there is none.
+    pub(super) above: &'a str,
+    /// How many panes have yet to be opened, including this one.
+    pub(super) remaining: usize,
 }
 
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -157,7 +172,7 @@ impl Terminal {
     /// Opens a tab or pane with a command in it, and waits until `opened` finds that command running.
     pub(super) fn open<T>(&self, values: Values<'_>, opened: impl Fn() -> Option<T>) -> Result<T, String> {
         let mut failures = Vec::new();
-        for command in self.open_commands() {
+        for command in self.usable(self.open_commands(), values)? {
             match self.open_with(command, values, &opened) {
                 Ok(Some(found)) => return Ok(found),
                 Ok(None) => return Err(format!("{} opened no tab within {} s", self.name(), OPEN_TIMEOUT.as_secs())),
@@ -189,19 +204,28 @@ impl Terminal {
 
     /// Runs the commands that follow the opening of a tab.
     pub(super) fn arrange(&self, values: Values<'_>) {
-        for command in self.opening().then {
-            // With an empty id, a command would act on the user's current tab.
-            if self.words(command, values).is_ok_and(|words| !words.iter().any(String::is_empty)) {
-                let _ = self.run(command, values); // An older version may lack an option.
-            }
+        for command in self.usable(self.opening().then.to_vec(), values).unwrap_or_default() {
+            let _ = self.run(command, values); // An older version may lack an option.
         }
     }
 
     /// Returns the command lines that open and arrange a tab. `is_first`: there is no session with tabs yet.
     pub(super) fn plan(&self, values: Values<'_>, is_first: bool) -> Result<Vec<Vec<String>>, String> {
-        let alternatives = self.open_commands();
+        let alternatives = self.usable(self.open_commands(), values)?;
         let open = if is_first && self.is_own_tmux() { alternatives.last() } else { alternatives.first() };
-        open.into_iter().chain(self.opening().then).map(|command| self.words(command, values)).collect()
+        let then = self.usable(self.opening().then.to_vec(), values)?;
+        open.into_iter().chain(&then).map(|command| self.words(command, values)).collect()
+    }
+
+    /// Leaves out the commands of the table that lack a value. The user's template is run as it is.
+    fn usable<'a>(&self, commands: Vec<&'a str>, values: Values<'_>) -> Result<Vec<&'a str>, String> {
+        let mut usable = Vec::new();
+        for command in commands {
+            if self.kind.address == Address::Template || !self.words(command, values)?.iter().any(String::is_empty) {
+                usable.push(command);
+            }
+        }
+        Ok(usable)
     }
 
     pub(super) fn focus(&self, values: Values<'_>) -> Result<(), String> {
@@ -225,12 +249,18 @@ impl Terminal {
         let template = shlex::split(&template).ok_or_else(|| format!("a quote is not closed in {command:?}"))?;
         let line = shell_line(values.command);
         let caller = self.kind.id_variable.and_then(|variable| std::env::var(variable).ok()).unwrap_or_default();
+        let Column { above, remaining } = values.column;
+        let rows = format!("{}%", 100 * remaining / (remaining + 1));
+        let columns = if above.is_empty() { node_columns().to_string() } else { String::new() };
         let placeholders = [
             ("{name}", values.name),
             ("{line}", &line),
             ("{at}", &self.address),
             ("{id}", values.id),
             ("{caller}", &caller),
+            ("{above}", above),
+            ("{rows}", &rows),
+            ("{columns}", &columns),
         ];
         let mut words = Vec::new();
         for word in template {
@@ -239,11 +269,7 @@ impl Terminal {
             } else if word.contains("{command}") {
                 return Err(format!("{{command}} must be a word of its own; within {word:?}, use {{line}}"));
             } else {
-                // What is filled in is not searched for another placeholder.
-                words.push(match placeholders.iter().find(|(placeholder, _)| word.contains(placeholder)) {
-                    Some((placeholder, value)) => word.replace(placeholder, value),
-                    None => word,
-                });
+                words.push(filled(&word, &placeholders));
             }
         }
         Ok(words)
@@ -321,6 +347,24 @@ impl Call {
     }
 }
 
+/// Replaces the placeholders in a word. What is filled in is not searched for another one.
+fn filled(word: &str, placeholders: &[(&str, &str)]) -> String {
+    let mut filled = String::new();
+    for part in word.split_inclusive('}') {
+        match placeholders.iter().find_map(|(placeholder, value)| Some((part.strip_suffix(placeholder)?, value))) {
+            Some((before, value)) => filled.extend([before, value]),
+            None => filled.push_str(part),
+        }
+    }
+    filled
+}
+
+fn node_columns() -> u16 {
+    let width = crossterm::terminal::size().map_or(0, |(columns, _)| columns);
+    // One column is the border between the panes.
+    (width / 8 * NODE_EIGHTHS).min(width.saturating_sub(CONSOLE_COLUMNS_MIN + 1)).max(NODE_COLUMNS_MIN)
+}
+
 fn has_ancestor(program: &str) -> bool {
     system::ancestors().into_iter().any(|pid| system::program(pid).as_deref() == Some(program))
 }
@@ -347,7 +391,7 @@ mod tests {
 
     fn planned(terminal: &Terminal, path: &str) -> Result<Vec<String>, String> {
         let command = ["raftdeck".to_owned(), path.to_owned()];
-        Ok(terminal.plan(Values { name: "n1", command: &command, id: "7" }, false)?.remove(0))
+        Ok(terminal.plan(Values { name: "n1", command: &command, id: "7", ..Values::default() }, false)?.remove(0))
     }
 
     fn named(name: &str) -> Result<Terminal, String> {
@@ -399,6 +443,8 @@ mod tests {
         let foot = named("foot --title 'node {name}' {command}").unwrap();
         assert_eq!(planned(&foot, "/a b").unwrap(), ["foot", "--title", "node n1", "raftdeck", "/a b"]);
         assert_eq!(planned(&named("tilix -e {line}").unwrap(), "/a b").unwrap(), ["tilix", "-e", "raftdeck '/a b'"]);
+        let both = named("run '{name}: {line}'").unwrap();
+        assert_eq!(planned(&both, "/{name}").unwrap(), ["run", "n1: raftdeck '/{name}'"]);
         assert!(named("foot '{command}").unwrap_err().starts_with("a quote is not closed"));
         assert!(named("foot --run={command}").unwrap_err().ends_with("use {line}"));
         assert!(named("foot").unwrap_err().ends_with("background, or a command with {command}"));

@@ -13,6 +13,10 @@
 //! | `{at}` | the address of the terminal |
 //! | `{id}` | the terminal's id for the tab |
 //! | `{caller}` | its id for the tab in which this program runs |
+//! | `{above}`, `{rows}` | the id of the pane of another node, and the share of its height for the new pane |
+//! | `{columns}` | for the first pane, its width |
+//!
+//! A command is left out if one of its words is empty then. An empty id would mean the user's current tab.
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Kind {
@@ -100,10 +104,9 @@ pub const TMUX: Kind = Kind {
     minimum_version: None,
     tab: Opening { open: &["new-window -n {name} -d -- {command}"], then: TMUX_WINDOW_OPTIONS },
     pane: Some(Opening {
-        // With -f, the new pane is the last one, so the nodes are in order.
-        open: &["split-window -f -h -d -- {command}"],
-        // The first pane is that of the shell, and stays large enough for the console.
-        then: &["select-layout -t {id} main-vertical", "set-option -p -t {id} remain-on-exit off"],
+        // The nodes share a column that is taken from the caller's pane, so the user's other panes keep their places.
+        open: &["split-window -v -d -t {above} -l {rows} -- {command}", "split-window -h -d -l {columns} -- {command}"],
+        then: &["set-option -p -t {id} remain-on-exit off"],
     }),
     id_variable: Some("TMUX_PANE"),
     focus: &["select-window -t {id}", "select-pane -t {id}"],

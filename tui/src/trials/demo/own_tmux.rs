@@ -29,10 +29,6 @@ const DIR_VARIABLE: &str = "RAFTDECK_DEMO_OUTER";
 
 const SUMMARY_FILE: &str = "summary";
 
-/// The console's pane gets this many eighths of the width, but at least the columns that it needs.
-const CONSOLE_EIGHTHS: usize = 5;
-const CONSOLE_COLUMNS_MIN: usize = 60;
-
 /// The link of the inner process to the outer one.
 pub(super) struct Outer {
     /// Locked until this process ends.
@@ -55,10 +51,10 @@ impl Outer {
 }
 
 /// Runs the demo in a new tmux. The demo also ends if the user detaches from it.
-pub(super) async fn run(shape: Shape, columns: usize, signals: &mut Signals) -> Result<Summary, Failure> {
+pub(super) async fn run(shape: Shape, signals: &mut Signals) -> Result<Summary, Failure> {
     let dir = tempfile::Builder::new().prefix("raftdeck-tmux-").tempdir()?;
     let owner = Owner::take(dir.path())?;
-    let mut tmux = command(dir.path(), shape, columns)?.spawn().map_err(|error| format!("cannot run tmux: {error}"))?;
+    let mut tmux = command(dir.path(), shape)?.spawn().map_err(|error| format!("cannot run tmux: {error}"))?;
     tokio::select! {
         _ = tmux.wait() => {}
         _ = signals.next() => {}
@@ -74,10 +70,8 @@ pub(super) async fn run(shape: Shape, columns: usize, signals: &mut Signals) -> 
     Ok(read.await?.ok_or_else(|| format!("demo: it ended in tmux without a verdict (tmux: {status})"))?)
 }
 
-fn command(dir: &Path, shape: Shape, columns: usize) -> Result<Command, Failure> {
-    let console_columns = (columns * CONSOLE_EIGHTHS / 8).max(CONSOLE_COLUMNS_MIN).to_string();
+fn command(dir: &Path, shape: Shape) -> Result<Command, Failure> {
     let options = [
-        ("main-pane-width", console_columns.as_str()),
         ("escape-time", "10"),
         ("mouse", "on"),
         ("status", if shape == Shape::Tab { "on" } else { "off" }),

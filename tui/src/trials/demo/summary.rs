@@ -24,11 +24,11 @@ impl Summary {
         }];
         lines.extend(faults.iter().map(|fault| format!("  {}", plain(fault))));
         if tally.acknowledged == 0 {
-            lines.push("The cluster acknowledged no jobs, so there were none to check.".into());
+            lines.push("No job from this console was acknowledged, so there was none to check.".into());
             return Summary { lines, error: None };
         }
         lines.push(format!(
-            "The cluster acknowledged {}: {} completed, {} failed, {} still under way.",
+            "The demo had {} acknowledged: {} completed, {} failed or cancelled, {} under way.",
             count_jobs(tally.acknowledged),
             tally.completed,
             tally.ended_otherwise,
