@@ -39,6 +39,14 @@ fn a_seed_keeps_serving_with_slow_links_at_a_leader() {
     assert!(outcome.counts.faults.contains_key("lasting-slow-link"), "{:?}", outcome.counts);
 }
 
+/// A client repeats a call while the removal of a node waits for two voters that are down.
+#[test]
+#[ignore = "a long seed"]
+fn a_seed_repeats_an_answer_during_a_change_of_members() {
+    let options = SwarmOptions { seconds: 20, nodes: None, groups: 1, only: None, transcript: false };
+    assert_eq!(run_seed(270_104_133, &options).violation, None, "raftdeck sim --seed 270104133 --seconds 20");
+}
+
 /// The placement wants a leader for group 2 that has the whole log, but needs 12 s to apply it.
 #[test]
 #[ignore = "a long seed"]

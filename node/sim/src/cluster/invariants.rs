@@ -370,19 +370,24 @@ impl Checks {
 
     /// A client got an answer for an entry. `durable` returns the nodes that have an entry on disk. They must be a
     /// majority in the membership of at least one node.
+    ///
+    /// A repeated call gets its old answer, perhaps while a change of members waits for a majority that lacks the entry. For such an
+    /// answer, the memberships that nodes have committed count too.
     pub(crate) fn acknowledged(
         &mut self,
         index: Index,
         durable: impl Fn(Index, Term) -> BTreeSet<NodeId>,
         memberships: &[&Membership],
+        committed_memberships: &[&Membership],
     ) -> Result<(), Violation> {
+        let earlier_memberships = if index <= self.acknowledged { committed_memberships } else { &[] };
         self.acknowledged = self.acknowledged.max(index);
         if index <= self.base.index {
             return Ok(());
         }
         let term = self.committed.get(self.place(index)).map_or(Term(0), |e| e.term);
         let on = durable(index, term);
-        if memberships.iter().any(|m| m.majority_of(|n| on.contains(&n))) {
+        if memberships.iter().chain(earlier_memberships).any(|m| m.majority_of(|n| on.contains(&n))) {
             return Ok(());
         }
         Err(Violation::AcknowledgedTooEarly { index, term, on: on.into_iter().collect() })

@@ -206,9 +206,10 @@ impl Cluster {
         let durable = |index: Index, term: Term| -> BTreeSet<NodeId> {
             nodes.iter().filter(|(_, n)| n.disk.has(index, term)).map(|(id, _)| *id).collect_set()
         };
-        let memberships: Vec<&Membership> =
-            nodes.values().filter_map(|n| Some(n.up.as_ref()?.scheduler.replica().raft().membership())).collect();
-        self.checks.acknowledged(*index, durable, &memberships)?;
+        let rafts = || nodes.values().filter_map(|n| Some(n.up.as_ref()?.scheduler.replica().raft()));
+        let memberships: Vec<&Membership> = rafts().map(|raft| raft.membership()).collect();
+        let committed: Vec<&Membership> = rafts().map(|raft| raft.log().membership_at(raft.commit())).collect();
+        self.checks.acknowledged(*index, durable, &memberships, &committed)?;
         if let Reply::Submitted(Ok(jobs)) = reply {
             self.acknowledged.extend(jobs.iter().map(|j| j.id));
             for (job, second) in jobs.iter().filter(|job| !job.duplicate).map(|job| (job.id, Index(job.index))) {
