@@ -130,3 +130,14 @@ def test_the_size_bound_is_shown_previewed_and_reported(own_cluster: Cluster, tm
     assert f"about {deleted} jobs now, {deleted} of them discarded or cancelled" in preview.stdout + preview.stderr
     cluster.run("config", "apply", file)
     until(lambda: f"keep_finished_mb has deleted {deleted} jobs that did not complete" in cluster.run("status"))
+
+
+def test_the_preview_says_that_a_queue_comes_under_the_size_bound(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1")
+    own_retention = cluster.folder / "own-retention.toml"
+    original = cluster.folder / "cluster.toml"
+    own_retention.write_text(original.read_text() + "\n[jobs.queues.mail]\nkeep_finished_days = 7\n")
+    cluster.run("config", "apply", own_retention)
+
+    preview = cluster.call("config", "apply", original, "--dry-run")
+    assert "come under the default size bound; no job is beyond that yet" in preview.stdout + preview.stderr

@@ -30,7 +30,7 @@ pub(super) async fn warnings(
     let mut warnings = Vec::new();
     if keeps_fewer_jobs(old, new) {
         warnings.push(match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
-            Ok(Ok(0)) => "retention falls; no finished job is beyond it yet".to_owned(),
+            Ok(Ok(0)) => "retention falls; no finished job is beyond its count or age yet".to_owned(),
             Ok(Ok(jobs)) => format!("retention falls, which deletes about {} now", count_jobs(jobs)),
             Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
         });

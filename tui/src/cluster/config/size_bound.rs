@@ -68,6 +68,9 @@ pub(super) async fn warning(target: &Target, old: &JobSettings, new: &JobSetting
             format!("finished jobs beyond {mb} MB on a node are deleted")
         }
         (Some(_), None) => "jobs.keep_finished_mb returns to its default, which deletes only completed jobs".to_owned(),
+        (None, None) if old.queues.keys().any(|queue| !new.queues.contains_key(queue)) => {
+            "without their own retention, completed jobs come under the default size bound".to_owned()
+        }
         _ => return None,
     };
     let effect = match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
