@@ -66,8 +66,8 @@ mod sessions;
 mod shares;
 mod token;
 
-#[doc(hidden)]
 pub(crate) use self::error::is_failure_of_connection;
+#[doc(hidden)]
 pub use self::{
     added_fields::check_fields,
     requester::{AttemptListener, error_of_attempt},
