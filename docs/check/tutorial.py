@@ -80,7 +80,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     isolated = move_to_leader(terminal)
     open_confirmation(terminal, "x")
     terminal.press("y")
-    terminal.expect("2 links cut for")
+    terminal.expect(f"injected: cut {isolated} .*H heals")
     terminal.expect(f"{isolated} .*cut off")
     terminal.expect(rf"(?!{isolated})n\d +LEADER")
     yield "partition"
