@@ -110,7 +110,7 @@ struct Entry {
 enum Finding {
     Found(Box<Job>),
     Missing,
-    /// It is missing, but the operator has deleted jobs since it was submitted.
+    /// The job is missing. It does not count as lost, because the operator may have deleted it.
     Deleted,
 }
 

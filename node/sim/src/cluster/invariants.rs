@@ -371,8 +371,8 @@ impl Checks {
     /// A client got an answer for an entry. `durable` returns the nodes that have an entry on disk. They must be a
     /// majority in the membership of at least one node.
     ///
-    /// A repeated call gets its old answer, perhaps while a change of members waits for a majority that lacks the entry. For such an
-    /// answer, the memberships that nodes have committed count too.
+    /// A repeated call gets the answer of the first call. By then, a change of members may be under way, and the new members
+    /// may lack the entry. So for a repeated answer, a majority of a committed membership is enough.
     pub(crate) fn acknowledged(
         &mut self,
         index: Index,

@@ -51,7 +51,7 @@ pub struct ConsoleArgs {
     /// The cluster is removed when the console ends, so faults need no confirmation.
     #[arg(skip)]
     pub is_throwaway: bool,
-    /// The cluster is that of the slow demo. It has no workers, and its presenter can write and read `x`.
+    /// Whether the console shows the slow demo, which has no workers and lets the presenter write and read `x`.
     #[arg(skip)]
     pub is_slow_demo: bool,
     /// The demo's record of its jobs. The console shows the tally, and enters the jobs that it submits.

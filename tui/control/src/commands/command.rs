@@ -184,7 +184,7 @@ impl Command {
         Ok(if is_fault { self.noting_fault(planned) } else { planned })
     }
 
-    /// Makes a plan note its fault, so that the demo can list it at its end.
+    /// Wraps a plan so that applying it records the fault. The demo lists these faults when it ends.
     fn noting_fault<'a>(&'a self, planned: Planned<'a>) -> Planned<'a> {
         let Planned { preview, apply } = planned;
         let apply_and_note = move |context: Context| -> Step<'a, Outcome> {

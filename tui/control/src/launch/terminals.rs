@@ -91,7 +91,7 @@ const BASIC: Kind = Kind {
     focus: &[],
 };
 
-/// The node may name its window, and the window closes with its program whatever the user's configuration says.
+/// Overrides the user's tmux settings, so that a node can set its window's title and the window closes when its program ends.
 const TMUX_WINDOW_OPTIONS: &[&str] =
     &["set-option -w -t {id} allow-rename on", "set-option -w -t {id} remain-on-exit off"];
 
