@@ -15,7 +15,7 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     terminal.until("the title of the leader", |_| windows().contains("n1 ★ T2"));
     terminal.tmux(&["select-window", "-t", ":1"]);
     cluster.run("submit echo x --wait");
-    let expected = ["n1 ★ leader  T2  leader n1  commit", "becomes leader of T2", "runs job 1"];
+    let expected = ["term 2  commit", "becomes leader of T2", "runs job 1"];
     terminal.until("the state and the job", |screen| expected.iter().all(|text| screen.contains(text)));
 
     // A terminal that takes no output holds up nothing.
@@ -30,9 +30,11 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
 
     cluster.run("kill n1");
     terminal.until("the title of a killed node", |_| windows().contains("n1 down"));
+    terminal.until("the banner of a killed node", |screen| screen.contains("█") && screen.contains("n1 was killed"));
     cluster.run("restart n1");
     terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
-    terminal.until("both lives", |screen| screen.contains("leader of T2") && screen.contains("leader of T3"));
+    let history = || String::from_utf8(terminal.tmux(&["capture-pane", "-p", "-S", "-"]).stdout).unwrap();
+    terminal.until("both lives", |screen| screen.contains("leader of T3") && history().contains("leader of T2"));
     let log = cluster.run("logs -n 500");
     assert_eq!(log.matches("leader of T3").count(), 1, "{log}");
     assert!(log.find("election for T3").unwrap() < log.find("leader of T3").unwrap(), "{log}");

@@ -21,6 +21,10 @@ use std::{
     thread,
 };
 
+use raftdeck_look::{
+    banner::{self, Banner, Mood},
+    terminal::Colours,
+};
 use raftdeck_shared::system;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -42,11 +46,11 @@ pub(super) const LAUNCHED: &str = "launched";
 
 pub(super) const LAUNCH_SIGNAL: Signal = Signal::USR1;
 
-/// Erases the line with the node's state, which a killed node leaves behind.
-const ERASE_LINE: &str = "\r\x1b[K";
-
 /// Erases the screen and its history. A node begins with the end of its log file.
 const ERASE_ALL: &str = "\x1b[H\x1b[2J\x1b[3J";
+
+const SAVE_CURSOR: &str = "\x1b7";
+const RESTORE_CURSOR: &str = "\x1b8";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Opened {
@@ -108,14 +112,22 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
             Ok(status) => describe(status),
             Err(why) => why,
         };
-        // A killed leader cannot remove the star from its own title.
-        let title = system::title_sequence(&format!("{name} down"));
-        show(&format!("{ERASE_LINE}{title}{name} {ending}; enter closes this\n"));
+        show_end(&name, &ending);
     }
 }
 
+/// A killed node cannot change its own title and banner, which may still say that it leads.
+fn show_end(name: &str, ending: &str) {
+    let title = system::title_sequence(&format!("{name} down"));
+    let summary = format!("{name} {ending}; enter closes this");
+    let Ok(size) = rustix::termios::tcgetwinsize(io::stderr()) else { return show(&format!("{title}{summary}\n")) };
+    let banner = Banner { name: name.to_owned(), role: "DOWN", term: None, mood: Mood::Broken, summary };
+    let drawn = banner.draw((size.ws_col.into(), size.ws_row.into()), Colours::detect());
+    show(&format!("{title}{SAVE_CURSOR}{drawn}{RESTORE_CURSOR}"));
+}
+
 async fn run_node(home: &Path, launch: &Launch) -> Result<ExitStatus, String> {
-    let spawned = Command::from(launch.command()).spawn();
+    let spawned = Command::from(launch.command()).env(banner::OWN_TERMINAL_VARIABLE, "1").spawn();
     let launched: Launched = match &spawned {
         Ok(node) => Ok(Process::of_child(node.id().unwrap_or_default())),
         Err(error) => Err(format!("{}: cannot start {}: {error}", node_name(home), launch.program)),

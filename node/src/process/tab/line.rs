@@ -1,0 +1,67 @@
+//! A line of the log as a tab shows it: with its local time, and with a colour for its level.
+
+use raftdeck_shared::plain::plain;
+use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
+
+#[derive(Debug)]
+pub(super) struct Line {
+    /// Empty for output that is no record of the log.
+    pub(super) time: String,
+    /// The parameters of its escape code.
+    pub(super) colour: &'static str,
+    pub(super) text: String,
+}
+
+impl Line {
+    pub(super) fn of_log(line: &str) -> Line {
+        let line = plain(line);
+        let (stamp, rest) = line.split_once(' ').unwrap_or_default();
+        let Ok(at) = OffsetDateTime::parse(stamp, &Rfc3339) else {
+            return Line { time: String::new(), colour: "31", text: line };
+        };
+        let (colour, text) = match rest.trim_start().split_once(' ').unwrap_or_default() {
+            ("INFO", text) => ("0", without_fields(text)),
+            (level @ "WARN", text) => ("33", format!("{level} {text}")),
+            (level @ "ERROR", text) => ("1;31", format!("{level} {text}")),
+            (_, text) => ("2", text.to_owned()),
+        };
+        Line { time: local_time(at), colour, text }
+    }
+
+    /// A line that only the tab has.
+    pub(super) fn now(text: String) -> Line {
+        Line { time: local_time(OffsetDateTime::now_utc()), colour: "36", text }
+    }
+}
+
+fn local_time(at: OffsetDateTime) -> String {
+    let offset = UtcOffset::local_offset_at(at).unwrap_or(UtcOffset::UTC);
+    let (hour, minute, second, ms) = at.to_offset(offset).to_hms_milli();
+    format!("{hour:02}:{minute:02}:{second:02}.{ms:03} ")
+}
+
+/// Leaves out the fields that a record has for log processors. Only a group other than the first adds to its sentence.
+fn without_fields(mut text: &str) -> String {
+    let mut group = None;
+    while let Some((rest, field)) = text.rsplit_once(' ') {
+        match field.split_once('=') {
+            Some(("group", "0" | "1") | ("term" | "peer", _)) => {}
+            Some(("group", number)) => group = Some(number),
+            _ => break,
+        }
+        text = rest;
+    }
+    group.map_or_else(|| text.to_owned(), |number| format!("{text} (g{number})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_ends_with_its_sentence() {
+        assert_eq!(without_fields("n1 votes for n2 in T1 group=1 term=1 peer=2"), "n1 votes for n2 in T1");
+        assert_eq!(without_fields("n1 votes for n2 in T1 group=3 term=1"), "n1 votes for n2 in T1 (g3)");
+        assert_eq!(without_fields("started pid=7"), "started pid=7");
+    }
+}

@@ -1,0 +1,138 @@
+//! Turns the state and the lines of a node into escape codes.
+//!
+//! The banner stays at the top, and the newest lines fill the rows below it. A line that no longer fits is scrolled off the top of
+//! the screen, in full, so the terminal's history has the whole log. A scrolling region would be simpler, but most terminals keep no
+//! history of one.
+
+use std::collections::VecDeque;
+
+use raftdeck_look::{banner, terminal::Colours};
+use raftdeck_shared::system;
+
+use super::{line::Line, state::State};
+
+/// With fewer rows for its lines, the screen cuts a long line instead of wrapping it.
+const WRAPPING_ROWS_MIN: usize = 12;
+
+/// Erasing from the first cell would make some terminals copy the screen into their history.
+const ERASE_SCREEN: &str = "\x1b[2;1H\x1b[J\x1b[H\x1b[2K";
+
+const BEGIN_UPDATE: &str = "\x1b[?2026h";
+const END_UPDATE: &str = "\x1b[?2026l";
+
+#[derive(Debug)]
+pub(super) struct Screen {
+    colours: Colours,
+    /// The lines that are not in the terminal's history yet, oldest first.
+    lines: VecDeque<Line>,
+    state: Option<State>,
+    title: String,
+    /// The size of the terminal when the banner was last drawn. None if it is not on the screen.
+    drawn_size: Option<(usize, usize)>,
+    has_changed: bool,
+}
+
+impl Screen {
+    pub(super) fn new(colours: Colours) -> Screen {
+        Screen {
+            colours,
+            lines: VecDeque::new(),
+            state: None,
+            title: String::new(),
+            drawn_size: None,
+            has_changed: false,
+        }
+    }
+
+    pub(super) fn add(&mut self, line: Line) {
+        self.lines.push_back(line);
+        self.has_changed = true;
+    }
+
+    pub(super) fn show(&mut self, state: State) {
+        self.has_changed |= self.state.as_ref() != Some(&state);
+        self.state = Some(state);
+    }
+
+    /// Returns what brings the terminal up to date. Without a size, the terminal is shared, and gets only the lines.
+    pub(super) fn draw(&mut self, size: Option<(usize, usize)>) -> String {
+        let mut codes = String::new();
+        if let Some(state) = self.state.as_ref().filter(|state| state.title != self.title) {
+            self.title.clone_from(&state.title);
+            codes += &system::title_sequence(&self.title);
+        }
+        let has_changed = std::mem::take(&mut self.has_changed);
+        match size {
+            Some(size) if has_changed || self.drawn_size != Some(size) => codes += &self.draw_pinned(size),
+            Some(_) => {}
+            None => {
+                // The node was sent to the background, and its lines are on the screen already.
+                if self.drawn_size.take().is_some() {
+                    self.lines.clear();
+                }
+                codes += &self.scroll(self.lines.len());
+            }
+        }
+        codes
+    }
+
+    /// Returns the last update, which leaves the cursor at the start of a free row.
+    pub(super) fn finish(mut self, size: Option<(usize, usize)>) -> String {
+        if let Some(down) = self.state.as_ref().map(State::down) {
+            self.show(down);
+        }
+        let codes = self.draw(size);
+        if self.drawn_size.is_some() { codes + "\r\n" } else { codes }
+    }
+
+    fn draw_pinned(&mut self, (columns, rows): (usize, usize)) -> String {
+        let room = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
+        let mut shown: VecDeque<String> = VecDeque::new();
+        let mut kept = 0;
+        for line in self.lines.iter().rev() {
+            let own = self.rows_of(line, columns, if room >= WRAPPING_ROWS_MIN { room } else { 1 });
+            if shown.len() + own.len() > room {
+                break;
+            }
+            own.into_iter().rev().for_each(|row| shown.push_front(row));
+            kept += 1;
+        }
+
+        let mut codes = BEGIN_UPDATE.to_owned();
+        // From any row, this many line feeds move everything above the cursor into the history.
+        let feeds = "\n".repeat(rows - 1);
+        if self.drawn_size.replace((columns, rows)).is_none() {
+            codes += &feeds;
+        }
+        codes += ERASE_SCREEN;
+        if kept < self.lines.len() {
+            codes += &self.scroll(self.lines.len() - kept);
+            codes += &feeds;
+        }
+        let banner = self.state.as_ref().map(|state| state.banner.draw((columns, rows), self.colours));
+        let all = banner.into_iter().chain(shown.into_iter().map(|row| format!("\x1b[?7l{row}\x1b[?7h")));
+        format!("{codes}\x1b[H{}{END_UPDATE}", Vec::from_iter(all).join("\r\n"))
+    }
+
+    /// Removes the oldest lines, and returns them as any program would print them.
+    fn scroll(&mut self, count: usize) -> String {
+        let lines = Vec::from_iter(self.lines.drain(..count));
+        lines.iter().map(|line| self.paint("2", &line.time) + &self.paint(line.colour, &line.text) + "\n").collect()
+    }
+
+    fn rows_of(&self, line: &Line, columns: usize, rows_max: usize) -> Vec<String> {
+        // A narrow pane has no room for times.
+        let time = if columns >= 3 * line.time.len() { &line.time } else { "" };
+        let text = Vec::from_iter(line.text.chars());
+        let parts = text.chunks(columns - time.len()).take(rows_max).enumerate();
+        let rows = parts.map(|(at, part)| {
+            let margin = if at == 0 { self.paint("2", time) } else { " ".repeat(time.len()) };
+            margin + &self.paint(line.colour, &String::from_iter(part))
+        });
+        rows.collect()
+    }
+
+    fn paint(&self, colour: &str, text: &str) -> String {
+        if self.colours == Colours::None { text.to_owned() } else { format!("\x1b[{colour}m{text}\x1b[0m") }
+    }
+}

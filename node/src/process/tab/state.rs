@@ -1,0 +1,71 @@
+//! The role of a node in words, for its banner and for the title of its tab. Role and term are those of group 1.
+
+use raftdeck_look::banner::{Banner, Mood};
+use raftdeck_raft::NodeId;
+use raftdeck_shared::{
+    describe,
+    plain::plain,
+    wire::{self, FaultSpec, NodeStatus, Role, fault_spec::Fault},
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct State {
+    pub(super) title: String,
+    pub(super) banner: Banner,
+}
+
+impl State {
+    pub(super) fn of(status: &NodeStatus, name_of: &dyn Fn(NodeId) -> String) -> State {
+        let NodeStatus { term, commit, executing, .. } = *status;
+        let name = plain(&status.name);
+        let is_pause = |fault: &wire::Fault| matches!(fault.spec, Some(FaultSpec { fault: Some(Fault::Pause(_)), .. }));
+        if status.faults.iter().any(is_pause) {
+            return State::broken(&name, "FROZEN", "frozen", Some(term));
+        }
+        let (role, star) = match status.role() {
+            Role::Leader => ("LEADER", "★ "),
+            Role::Candidate => ("CANDIDATE", ""),
+            Role::PreCandidate => ("PRE-CANDIDATE", ""),
+            Role::Follower | Role::Unspecified => ("FOLLOWER", ""),
+        };
+        let mood = match status.role() {
+            Role::Leader => Mood::Leads,
+            _ if status.leader == 0 => Mood::Unsettled,
+            _ => Mood::Follows,
+        };
+        let mut parts = vec![format!("{name} {star}{}", describe::role(status.role())), format!("term {term}")];
+        if status.leader == 0 {
+            parts.push("no leader".into());
+        } else if status.leader != status.node {
+            parts.push(format!("follows {}", plain(&name_of(NodeId(status.leader)))));
+        }
+        if !status.faults.is_empty() {
+            parts.push(format!("faults {}", status.faults.len()));
+        }
+        if !status.groups.is_empty() {
+            let led = status.groups.iter().filter(|group| group.leader == status.node).count();
+            parts.push(format!("leads {led} of {} groups", status.groups.len()));
+        }
+        parts.extend([format!("commit {commit}"), format!("jobs {executing}")]);
+        let title = format!("{name} {star}T{term}");
+        State { title, banner: Banner { name, role, term: Some(term), mood, summary: parts.join("  ") } }
+    }
+
+    /// The node runs, but has not reported its status in time.
+    pub(super) fn silent(name: &str) -> State {
+        let name = plain(name);
+        State { title: format!("{name} ?"), ..State::broken(&name, "SILENT", "does not answer", None) }
+    }
+
+    pub(super) fn down(&self) -> State {
+        State::broken(&self.banner.name, "DOWN", "down", self.banner.term)
+    }
+
+    fn broken(name: &str, role: &'static str, words: &str, term: Option<u64>) -> State {
+        let summary = format!("{name} {words}");
+        State {
+            title: summary.clone(),
+            banner: Banner { name: name.to_owned(), role, term, mood: Mood::Broken, summary },
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The banner at the top of a node's tab: its name, its role and its term, as large as the terminal allows.
+//!
+//! The node draws it while it runs. When the node has died, the process that keeps its tab open draws over it.
+
+use crate::{
+    colour::Rgb,
+    font,
+    palette::{self, Palette, term_place},
+    terminal::{self, Colours},
+};
+
+/// The rows of the large letters.
+const LARGE_ROWS: usize = 3;
+
+/// A lower terminal keeps its rows for the events.
+const TERMINAL_ROWS_MIN: usize = 6;
+
+/// How a node is doing, which decides the colour of its banner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mood {
+    Leads,
+    Follows,
+    Unsettled,
+    Broken,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Banner {
+    pub name: String,
+    /// In capitals.
+    pub role: &'static str,
+    pub term: Option<u64>,
+    pub mood: Mood,
+    /// The last row, in ordinary letters. It repeats the name and the role, because a small terminal shows only this row.
+    pub summary: String,
+}
+
+/// Tells a node that it has its terminal to itself.
+pub const OWN_TERMINAL_VARIABLE: &str = "RAFTDECK_OWNS_TERMINAL";
+
+/// Returns the rows that a banner takes in a terminal of this height.
+pub fn height(terminal_rows: usize) -> usize {
+    if terminal_rows >= TERMINAL_ROWS_MIN && !terminal::needs_ascii() { LARGE_ROWS + 1 } else { 1 }
+}
+
+impl Banner {
+    /// Returns the escape codes that draw the banner over the first rows of a terminal. The cursor ends in its last row.
+    pub fn draw(&self, (columns, rows): (usize, usize), colours: Colours) -> String {
+        let (own_style, term_style) = self.styles(colours);
+        let mut lines = Vec::new();
+        if height(rows) > 1 {
+            let (left, right) = self.large_parts(columns);
+            let left_columns = columns.saturating_sub(width(&right));
+            for (left, right) in left.iter().zip(&right) {
+                lines.push(format!("\x1b[{own_style}m{}\x1b[0;{term_style}m{right}", padded(left, left_columns)));
+            }
+        }
+        lines.push(format!("\x1b[{own_style}m{}", padded(&format!(" {}", self.summary), columns)));
+        // A row must not wrap, even if the terminal has just become narrower.
+        format!("\x1b[?7l\x1b[H{}\x1b[0m\x1b[?7h", lines.join("\x1b[0m\r\n"))
+    }
+
+    /// Returns the rows of the left part and of the term. Without room for everything, the role matters most.
+    fn large_parts(&self, columns: usize) -> (Vec<String>, Vec<String>) {
+        let nothing = vec![String::new(); LARGE_ROWS];
+        let term = self.term.and_then(|term| font::large(&term.to_string(), 1));
+        let term = term.map_or_else(|| nothing.clone(), |digits| framed(&digits, ["      ", "      ", " term "]));
+        let name_and_role = format!("{} {}", self.name, self.role);
+        let choices = [
+            (&*name_and_role, &term),
+            (self.role, &term),
+            (self.role, &nothing),
+            (&*self.name, &term),
+            (&*self.name, &nothing),
+        ];
+        let fitting = choices.into_iter().find_map(|(text, term)| {
+            let left = framed(&font::large(text, 1)?, [" "; LARGE_ROWS]);
+            (width(&left) + width(term) <= columns).then(|| (left, term.clone()))
+        });
+        fitting.unwrap_or((nothing.clone(), nothing))
+    }
+
+    /// Returns the parameters of the escape codes for the banner, and for its term.
+    fn styles(&self, colours: Colours) -> (String, String) {
+        let palette: &Palette = if terminal::is_light() { &palette::LIGHT } else { &palette::DARK };
+        let term = self.term.unwrap_or_default();
+        let (basic, text, fill) = match self.mood {
+            Mood::Leads => ("7;32", palette.background, palette.good),
+            Mood::Follows => ("1", palette.text, palette.title),
+            Mood::Unsettled => ("7;33", palette.background, palette.warn),
+            Mood::Broken => ("7;31", palette.background, palette.bad),
+        };
+        let code = |Rgb(red, green, blue): Rgb| match colours {
+            Colours::True => format!("2;{red};{green};{blue}"),
+            _ => format!("5;{}", Rgb(red, green, blue).to_index()),
+        };
+        let pair = |text: Rgb, fill: Rgb| format!("38;{};48;{}", code(text), code(fill));
+        match colours {
+            Colours::None if self.mood == Mood::Follows => ("1".into(), "1".into()),
+            Colours::None => ("7".into(), "7".into()),
+            Colours::Basic => (basic.into(), format!("7;{}", basic_code(palette::BASIC_TERMS[term_place(term)]))),
+            Colours::Indexed | Colours::True => (pair(text, fill), pair(palette.bright, palette.term(term).fill)),
+        }
+    }
+}
+
+/// Returns the parameter that selects one of the 16 colours for text.
+fn basic_code(colour: u8) -> u8 {
+    if colour < 8 { 30 + colour } else { 82 + colour }
+}
+
+fn framed(rows: &[String], margins: [&str; LARGE_ROWS]) -> Vec<String> {
+    rows.iter().zip(margins).map(|(row, margin)| format!("{margin}{row} ")).collect()
+}
+
+fn width(rows: &[String]) -> usize {
+    rows.first().map_or(0, |row| row.chars().count())
+}
+
+fn padded(text: &str, columns: usize) -> String {
+    format!("{text:columns$.columns$}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_role_is_the_last_to_give_way_to_a_narrow_pane() {
+        let banner =
+            Banner { name: "n2".into(), role: "LEADER", term: Some(12), mood: Mood::Leads, summary: String::new() };
+        let shown = |columns| {
+            let (left, right) = banner.large_parts(columns);
+            let is_large = |text: &&str| left[2].contains(&font::large(text, 1).unwrap()[2]);
+            (Vec::from_iter(["n2", "LEADER"].into_iter().filter(is_large)), !right[2].is_empty())
+        };
+        assert_eq!(shown(55), (vec!["n2", "LEADER"], true));
+        assert_eq!(shown(40), (vec!["LEADER"], true));
+        assert_eq!(shown(25), (vec!["LEADER"], false));
+        assert_eq!(shown(19), (vec!["n2"], false));
+    }
+}

@@ -1,0 +1,91 @@
+//! What the terminal of this process can show, according to its environment.
+
+use std::env;
+
+/// These terminals have true colour, and their `TERM` survives `ssh`, which drops `COLORTERM`.
+const TRUE_COLOUR_TERMINALS: [&str; 6] = ["direct", "kitty", "alacritty", "ghostty", "foot", "wezterm"];
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Colours {
+    None,
+    /// The 16 colours that the user has chosen for the terminal.
+    Basic,
+    Indexed,
+    #[default]
+    True,
+}
+
+impl Colours {
+    pub fn detect() -> Colours {
+        if env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty()) {
+            return Colours::None;
+        }
+        Colours::of_terminal()
+    }
+
+    /// Like [`Colours::detect`], but ignores `NO_COLOR`.
+    pub fn of_terminal() -> Colours {
+        Colours::of(&env::var("TERM").unwrap_or_default(), &env::var("COLORTERM").unwrap_or_default())
+    }
+
+    fn of(term: &str, colorterm: &str) -> Colours {
+        let is_dec = term.strip_prefix("vt").is_some_and(|model| model.starts_with(|c: char| c.is_ascii_digit()));
+        if term == "dumb" || is_dec || term.ends_with("-mono") || term.ends_with("-m") {
+            return Colours::None;
+        }
+        // GNU screen passes on the variable of the terminal around it, but not its true colours.
+        let claims_true_colour = matches!(colorterm, "truecolor" | "24bit") && env::var_os("STY").is_none();
+        if claims_true_colour || TRUE_COLOUR_TERMINALS.iter().any(|name| term.contains(name)) {
+            Colours::True
+        } else if term.contains("256color") {
+            Colours::Indexed
+        } else {
+            Colours::Basic
+        }
+    }
+}
+
+/// Whether `COLORFGBG` says that the background is light.
+pub fn is_light() -> bool {
+    env::var("COLORFGBG").is_ok_and(|colours| colours.ends_with(";7") || colours.ends_with(";15"))
+}
+
+/// Whether lines and blocks are missing in this locale, or take two cells.
+pub fn needs_ascii() -> bool {
+    let variables = ["LC_ALL", "LC_CTYPE", "LANG"];
+    let locale = variables.iter().find_map(|name| env::var(name).ok().filter(|value| !value.is_empty()));
+    locale.is_some_and(|locale| locale_needs_ascii(&locale))
+}
+
+fn locale_needs_ascii(locale: &str) -> bool {
+    let locale = locale.to_ascii_lowercase();
+    let is_wide = ["zh", "ja", "ko"].iter().any(|language| locale.starts_with(language));
+    let is_utf8 = locale.contains("utf-8") || locale.contains("utf8");
+    is_wide || !is_utf8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_locale_decides_whether_ascii_is_needed() {
+        for (locale, ascii) in
+            [("en_US.UTF-8", false), ("C.utf8", false), ("C", true), ("ja_JP.UTF-8", true), ("de_DE.ISO-8859-1", true)]
+        {
+            assert_eq!(locale_needs_ascii(locale), ascii, "{locale}");
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_terminal_tells_its_colours() {
+        for (terms, colours) in [
+            (["vt100", "vt220", "xterm-mono"], Colours::None),
+            (["xterm", "xterm-16color", "linux"], Colours::Basic),
+            (["vte-256color", "tmux-256color", "xterm-256color"], Colours::Indexed),
+            (["xterm-kitty", "xterm-direct", "foot"], Colours::True),
+        ] {
+            assert_eq!(terms.map(|term| Colours::of(term, "")), [colours; 3], "{terms:?}");
+        }
+    }
+}
