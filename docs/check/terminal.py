@@ -13,7 +13,7 @@ ROWS = 30
 SESSION = "tutorial"
 
 # A history file would be written while the folder is being deleted.
-SHELL = "env HISTFILE= bash --norc"
+SHELL = "env HISTFILE= COLORTERM=truecolor bash --norc"
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from programs import Programs, wait_for
 from terminal import Terminal, opened
 
 PAGE = "docs/tutorials/console.md"
-HEALTHY = r"quorum OK(?s:.*in sync){3}"
+HEALTHY = r"3 of 3 nodes(?s:.*in sync){3}"
 
 
 def move_to_leader(terminal: Terminal) -> str:
@@ -49,7 +49,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     terminal.enter(" && ".join(start.splitlines()))
     terminal.expect("3 nodes started")
     terminal.select_tab(1)
-    terminal.expect(r"running jobs \d")
+    terminal.expect(r"commit \d+ +jobs \d")
     yield "tabs"
 
     terminal.select_tab(0)
@@ -71,7 +71,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     yield "kill"
     terminal.press("y")
     terminal.expect(f"{killed} killed")
-    terminal.expect(f"{killed} +down")
+    terminal.expect(f"{killed} +DOWN")
     terminal.expect(rf"(?!{killed})n\d +LEADER")
     yield "failover"
     terminal.press("r")
@@ -80,8 +80,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     isolated = move_to_leader(terminal)
     open_confirmation(terminal, "x")
     terminal.press("y")
-    terminal.expect(f"injected: cut {isolated} .*H heals")
-    terminal.expect(f"{isolated} .*cut off")
+    terminal.expect(rf"{isolated} +cut off \(injected\).*H heals")
     terminal.expect(rf"(?!{isolated})n\d +LEADER")
     yield "partition"
     terminal.press("H")
@@ -93,7 +92,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     terminal.expect("report fails")
     yield "problem"
     terminal.press("!")
-    terminal.expect("▶.*handler_failing")
+    terminal.expect("▶.*report fails")
     terminal.press("Enter")
     terminal.expect("▶ +6 +discarded +report.*template.txt")
     yield "errors"

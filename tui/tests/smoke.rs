@@ -68,7 +68,7 @@ fn the_console_shows_a_job_and_restores_the_terminal() {
     let cluster = start(1);
     cluster.run("submit count hello --wait");
     let mut console = Console::open(&cluster);
-    console.until("the leader", |screen| screen.alternate_screen() && screen.contents().contains("leader n1"));
+    console.until("the leader", |screen| screen.alternate_screen() && screen.contents().contains("n1 leads"));
     console.keys.write_all(b"4").unwrap();
     let is_job = |line: &str| line.contains("completed") && line.contains("count");
     console.until("the job", |screen| screen.contents().lines().any(is_job));

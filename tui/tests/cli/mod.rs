@@ -111,7 +111,7 @@ fn invalid_arguments_give_one_line_and_exit_code_2() {
         ),
         (
             &["add", "n4", "--connect", "h:1"],
-            "this is not a local cluster: start the new node on its host, and name its --api",
+            "this cluster was not started by `up`: start the new node on its host, and name its --api",
         ),
         (&["remove"], "the following required arguments were not provided: <NODE>"),
         (

@@ -94,7 +94,7 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     kill_9([leader.pid]);
     terminal.until("the loss", |screen| screen.contains(&format!("lost {}", leader.name)));
     let next = cluster.wait_for_leader().await;
-    terminal.until("the next leader", |screen| screen.contains(&format!("leader {} T{}", next.name, next.term)));
+    terminal.until("the next leader", |screen| screen.contains(&format!("{} leads term {}", next.name, next.term)));
     terminal.keys(&["3"]);
     let title = format!("Votes for T{}", next.term);
     // The times of the votes. The screen may be captured while it is drawn, with rows of the previous view below.
@@ -156,11 +156,11 @@ fn a_simulation_runs_step_by_step_and_to_its_end() {
         screen.contains("SIM seed 7 0.000s") && screen.contains("no leader yet")
     });
     terminal.keys(&[":", "until leader", "Enter"]);
-    terminal.until("a leader", |screen| screen.contains("leader n1 T1") && screen.contains("SIM seed 7 0.002s"));
+    terminal.until("a leader", |screen| screen.contains("n1 leads term 1") && screen.contains("SIM seed 7 0.002s"));
     terminal.keys(&["{"]);
-    terminal.until("the previous event", |screen| screen.contains("NO LEADER") && screen.contains("SIM seed 7 0.0"));
+    terminal.until("the previous event", |screen| !screen.contains("n1 leads") && screen.contains("SIM seed 7 0.0"));
     terminal.keys(&["L"]);
-    terminal.until("the latest simulated time", |screen| screen.contains("leader n1 T1"));
+    terminal.until("the latest simulated time", |screen| screen.contains("n1 leads term 1"));
     terminal.keys(&["p", "+"]);
     terminal.until("the end of the simulation", |screen| {
         screen.contains("the scenario is over") && screen.contains("expect equal: holds")
@@ -194,10 +194,10 @@ async fn the_console_responds_while_nodes_fail_and_move() {
 
     let output = cluster.call(&["cut", &follower.name, "--for", "60s"]);
     assert_eq!(output.code, 0, "{output:?}");
-    terminal.until_console("the cut", |screen| screen.contains("injected: cut"));
+    terminal.until_console("the cut", |screen| screen.contains("cut off (injected)"));
     terminal.assert_responds();
     assert_eq!(cluster.call(&["heal"]).code, 0);
-    terminal.until_console("the healed links", |screen| !screen.contains("injected: cut"));
+    terminal.until_console("the healed links", |screen| !screen.contains("cut off (injected)"));
 
     kill_9([follower.pid]);
     terminal.until_console("the killed node", live(2));
@@ -219,7 +219,7 @@ async fn the_console_responds_while_nodes_fail_and_move() {
 
     let pids: Vec<u32> = cluster.all_statuses().await.iter().map(|s| s.pid).collect();
     kill_9(pids);
-    terminal.until_console("the loss of all nodes", |screen| screen.contains("no node answers"));
+    terminal.until_console("the loss of all nodes", |screen| screen.contains("No node answers"));
     terminal.assert_responds();
     cluster.up();
     terminal.until_console("all restarted nodes", live(3));
@@ -235,7 +235,7 @@ async fn the_console_follows_the_selected_group() {
     terminal.run(&console(&cluster, ""));
     terminal.until("the groups", |screen| screen.contains("2 groups: 2 ok"));
     terminal.run(":group g2");
-    let expected = ["g2: Events", "no replica", "becomes leader"];
+    let expected = ["g2: Events", "no replica", "wins term"];
     terminal.until("an earlier election of g2", |screen| expected.iter().all(|text| screen.contains(text)));
     terminal.keys(&["5"]);
     terminal

@@ -18,7 +18,7 @@ use super::terminal::{TIMEOUT, Terminal, console};
 fn open(cluster: &Cluster, name: &str) -> Option<Terminal> {
     let terminal = Terminal::open(name, (160, 40))?;
     terminal.run(&console(cluster, ""));
-    shows(&terminal, "leader n1");
+    shows(&terminal, "n1 leads");
     Some(terminal)
 }
 
@@ -210,7 +210,7 @@ async fn a_jump_and_a_mark_select_exactly_the_listed_jobs() {
         cluster.until("jobs --state running", handler).await;
     }
     terminal.run(":workers");
-    shows(&terminal, "second");
+    shows(&terminal, "w-10");
     terminal.keys(&["m", "a", "X"]);
     shows(&terminal, "Terminate 1 job with state:running heldby:w-1?");
     confirm(&terminal, "terminated 1 job");

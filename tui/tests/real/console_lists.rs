@@ -176,7 +176,8 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
             let now = wanted(full_status(&cluster), |now| now["term"].as_u64() > before["term"].as_u64())?;
             let leader = now["leader"].as_str().ok_or("no leader")?;
             let term = &now["term"];
-            let words = if name == "one" { format!("leader {leader} T{term}") } else { format!("g1 {leader} {term}") };
+            let words =
+                if name == "one" { format!("{leader} leads term {term}") } else { format!("g1 {leader} {term}") };
             wanted(terminal.screen(), |screen| has_row(screen, &words))
         });
     }

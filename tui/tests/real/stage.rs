@@ -15,12 +15,18 @@ use super::terminal::{TIMEOUT, Terminal, console};
 
 struct Stage {
     terminal: Terminal,
-    nodes: usize,
 }
 
-/// The nodes that the picture shows with a role.
+/// The nodes that have a role in the rows of their logs.
 fn nodes_with(screen: &str, role: &str) -> Vec<String> {
     (1..=9).map(|id| format!("n{id}")).filter(|name| screen.contains(&format!("{name} {role}"))).collect()
+}
+
+/// Counts the logs that have an entry with this name, and have committed up to its index.
+fn committed_on(screen: &str, entry: &str, index: u64) -> usize {
+    let rest_of_rows = screen.lines().filter_map(|row| Some(row.split_once(entry)?.1));
+    let commits = rest_of_rows.filter_map(|rest| rest.split_whitespace().find_map(|word| word.parse::<u64>().ok()));
+    commits.filter(|commit| *commit >= index).count()
 }
 
 impl Stage {
@@ -36,11 +42,11 @@ impl Stage {
 
     /// Takes over a console that is starting, stops its clock, and steps through the first election.
     fn stopped(terminal: Terminal, nodes: usize) -> Stage {
-        let stage = Stage { terminal, nodes };
+        let stage = Stage { terminal };
         stage.shows("] step");
         stage.terminal.keys(&["p", "+"]);
         stage.step_until("all followers, with the first entries committed", |screen| {
-            nodes_with(screen, "follower").len() == nodes - 1 && screen.matches("members]").count() >= nodes
+            nodes_with(screen, "follower").len() == nodes - 1 && committed_on(screen, "members", 2) == nodes
         });
         stage
     }
@@ -85,15 +91,9 @@ impl Stage {
 
     /// Selects a node, and presses a key.
     fn on(&self, node: &str, key: &str) {
-        // The cards stand clockwise, with n1 at the top.
-        let arrows: &[&str] = match (self.nodes, node) {
-            (_, "n1") => &[],
-            (_, "n2") => &["Right", "Right"],
-            (3, "n3") | (5, "n5") => &["Left", "Left"],
-            (_, "n3") => &["Right", "Right", "Down"],
-            _ => &["Left", "Left", "Down"],
-        };
-        self.terminal.keys(&[&["g"], arrows, &[key]].concat());
+        // The cards move in a partition, but the rows of the overview stay in order.
+        let down = vec!["Down"; node[1..].parse::<usize>().unwrap() - 1];
+        self.terminal.keys(&[&["v", "g"], &down[..], &["v", key]].concat());
     }
 
     #[track_caller]
@@ -110,7 +110,7 @@ impl Stage {
     fn kill(&self, node: &str) {
         self.on(node, "K");
         self.confirm();
-        self.shows(&format!("{node} down"));
+        self.shows(&format!("{node} DOWN"));
     }
 
     #[track_caller]
@@ -139,7 +139,7 @@ fn the_leader_dies() {
     assert!(!beginning.contains(&format!("{new} LEADER")), "{beginning}");
     stage.terminal.keys(&["p"]);
     stage.until("the end of the replay", |screen| {
-        screen.contains("‖ PAST") && screen.contains(&format!("{new} wins T"))
+        screen.contains("‖ PAST") && screen.contains(&format!("{new} wins term"))
     });
     stage.terminal.keys(&["L"]);
     stage.submit_to(&new);
@@ -154,7 +154,7 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
     stage.on(&old, "Space");
     stage.terminal.keys(&["x"]);
     stage.confirm();
-    stage.shows(&format!("{old} STALE"));
+    stage.shows(&format!("{old} stale leader"));
     stage.submit_to(&old);
     stage.shows("stored on 1 of 5, not committed");
     stage.step_to("on 2 of 5, will be overwritten. Client was told: unknown");
@@ -173,7 +173,7 @@ fn the_quorum_is_lost_and_returns() {
     stage.kill(&follower);
     let (_, last) = stage.leader_and_follower();
     stage.kill(&old);
-    stage.shows("quorum LOST");
+    stage.shows("No quorum");
     stage.step_to(&format!("{last} asks for pre-votes in vain"));
     stage.submit_to(&last);
     stage.step_to("Client was told: refused");
@@ -232,16 +232,18 @@ fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
         env!("CARGO_BIN_EXE_raftdeck")
     ));
     let stage = Stage::stopped(terminal, 3);
-    let cards_with = |screen: &str, value: &str| screen.matches(&format!(" {value} ")).count();
+    let cards_with = |screen: &str, value: &str| {
+        let cards = screen.lines().take_while(|row| !row.contains("─ Logs"));
+        cards.filter(|row| !row.contains("Write")).map(|row| row.matches(&format!(" {value} ")).count()).sum::<usize>()
+    };
     let (old, follower) = stage.leader_and_follower();
     stage.on(&follower, "w");
-    stage
-        .step_until("x=1 on all cards", |screen| screen.contains(": committed.") && cards_with(screen, "x=1") == 3 + 1);
+    stage.step_until("x=1 on all cards", |screen| screen.contains(": committed.") && cards_with(screen, "x=1") == 3);
     stage.on(&follower, "a");
     stage.step_to(&format!("{follower} has x=1 locally. Linearizable read: x=1."));
 
     stage.on(&old, "x");
-    stage.shows(&format!("{old} STALE"));
+    stage.shows(&format!("{old} stale leader"));
     stage.on(&old, "w");
     stage.shows(&format!("Write x=2 to {old}: waiting for a majority."));
     stage.step_to(&format!("Write x=2 to {old}: no answer, the outcome is unknown."));

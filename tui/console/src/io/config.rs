@@ -1,7 +1,7 @@
 //! The config file: `$XDG_CONFIG_HOME/raftdeck/console.toml` (or `~/.config/..`), or the one that `--config` names.
 //!
 //! ```toml
-//! theme = "light"        # dark, light, colour-blind, mono
+//! theme = "light"        # dark, light, colour-blind, mono, terminal
 //! ascii = true           # ASCII marks only
 //! mouse = false          # clicks select, the wheel scrolls
 //! read_only = true       # no key changes the cluster
@@ -162,6 +162,7 @@ fn parse(text: &str, name: &str) -> Config {
                     | "timeout"
                     | "stage"
                     | "picture"
+                    | "raft"
                     | "matrix"
                     | "message"
                     | "votes"

@@ -35,7 +35,7 @@ use super::{
 use crate::{
     history::{recording::Writer, simulation::Stretch},
     model::{
-        Drawn, FRAME, Model, NEWS_EVERY, PICTURE_FRAME,
+        Drawn, FRAME, Model, NEWS_EVERY,
         msg::{Body, Effect, Msg},
         view::View,
     },
@@ -207,7 +207,7 @@ impl EventLoop {
             // Ticks do not depend on frames or on other messages, of which a busy cluster causes many.
             if redraw_after.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
                 last_tick = Instant::now();
-                urgent |= redraw_after == Some(PICTURE_FRAME);
+                urgent |= self.model.playback.is_none() && self.model.is_picture_moving();
                 batch.push(self.msg(Body::Tick));
             }
             'batch: for mut msg in batch {

@@ -7,6 +7,7 @@ use std::{path::Path, sync::Arc};
 
 use crossterm::event::KeyCode;
 use raftdeck_control::cluster::Target;
+use raftdeck_look::terminal::Colours;
 use raftdeck_scenario::lesson::Lesson;
 use raftdeck_shared::wire::{self, observe_event::Event};
 use ratatui::{Frame, buffer::Buffer, layout::Rect};
@@ -52,7 +53,10 @@ pub struct Headless {
 impl Headless {
     /// Creates a console for nodes of which nothing is known yet.
     pub fn watching(target: Option<&Target>, console_args: &ConsoleArgs) -> Headless {
-        Headless { model: super::settings::model(target, console_args, Time { run_ms: 0, unix_ms: UNIX_MS }) }
+        let mut model = super::settings::model(target, console_args, Time { run_ms: 0, unix_ms: UNIX_MS });
+        // A picture does not depend on the terminal from which it is ordered.
+        model.skin.colours = Colours::True;
+        Headless { model }
     }
 
     /// Opens a recording at its end.
@@ -119,6 +123,8 @@ impl Headless {
         let mut shots: Vec<(Buffer, u64)> = Vec::new();
         for at_ms in (from_ms..=to_ms).step_by(SHOT_MS as usize) {
             self.at(at_ms);
+            // A film shows the recording as it plays, with its animations.
+            self.model.playback.iter_mut().for_each(|playback| playback.playing = true);
             let screen = self.screen(size);
             match shots.last_mut() {
                 Some((before, shown_ms)) if *before == screen => *shown_ms += SHOT_MS,

@@ -18,5 +18,5 @@ pub(crate) mod screenshot;
 pub mod settings;
 pub(crate) mod simulator;
 pub mod streams;
-pub(crate) mod svg;
+pub mod svg;
 pub(crate) mod terminal;

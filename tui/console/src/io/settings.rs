@@ -8,14 +8,16 @@ use raftdeck_control::{
     text::zone::Zone,
     verbs::Verbs,
 };
+use raftdeck_look::terminal::Colours;
 use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, ids::NodeId};
 
 use super::config::{self, Config};
 use crate::{
     model::{Model, Toast},
     style::{
+        glyphs::Glyphs,
         text::clean,
-        theme::{Glyphs, Skin, Theme, Tone},
+        theme::{Skin, Theme, Tone},
     },
     world::fact::{Fact, Time},
 };
@@ -30,7 +32,7 @@ pub struct ConsoleArgs {
     /// View only: disable all actions
     #[arg(long, global = true)]
     pub read_only: bool,
-    /// Colours: dark, light, colour-blind or mono
+    /// Colours: dark, light, colour-blind, mono, or the terminal's own: terminal
     #[arg(long, global = true, value_name = "THEME", value_parser = Theme::parse)]
     pub theme: Option<Theme>,
     /// Draw with ASCII characters only
@@ -95,7 +97,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         detected => theme.unwrap_or(detected),
     };
     let mut skin = Skin::new(console_args.theme.unwrap_or(found), Glyphs::choose(console_args.ascii || ascii));
-    (skin.own, skin.zone) = (colors, Zone::Local);
+    (skin.own, skin.zone, skin.colours) = (colors, Zone::Local, Colours::of_terminal());
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;

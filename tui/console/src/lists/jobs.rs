@@ -47,7 +47,7 @@ pub(crate) const LIST: List = List {
         ("worker, error", 0),
     ],
     has_query: true,
-    details: &["payload", "output", "error", "waiting", "history"],
+    details: &["error", "payload", "output", "waiting", "history"],
     read: Some(|reader, request| Box::pin(read(reader, request))),
     known: Some(known),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
@@ -158,7 +158,7 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
 pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
     let time = page.next_before_ms.map(|submitted_at_ms| format!("@{submitted_at_ms}")).unwrap_or_default();
     let next = (page.more && page.next_before > 0).then(|| format!("<{}{time}", page.next_before));
-    let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() }.at_entry(page.applied);
+    let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() };
     let table = table.noting(Tone::Bad, describe_unavailable(&page));
     let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
     Table { fact: Some(Fact::Jobs(page)), ..table.noting(Tone::Warn, discarded) }

@@ -37,7 +37,5 @@ const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", 
 
 async fn read(reader: Reader, _: Request) -> Answer {
     let read = limits::read(&reader).await?;
-    Ok(Table::from_iter(read.found.queues.iter().map(limits::limits_row))
-        .at_entry(read.found.applied)
-        .without(&read.missing))
+    Ok(Table::from_iter(read.found.queues.iter().map(limits::limits_row)).without(&read.missing))
 }

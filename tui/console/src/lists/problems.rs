@@ -14,13 +14,17 @@ use super::{
     source::Known,
     throttled, users, workers,
 };
-use crate::world::filter::Filter;
+use crate::world::filter::{Fields, Filter, Takes};
+
+/// The name of a cause is meant for scripts, so it has no column. A filter can still name it.
+pub(super) const CAUSE: Fields = &[("cause", Takes::Any)];
 
 pub(crate) const LIST: List = List {
     name: "problems",
     about: "what is wrong, since when, and what to do",
     view: "problems",
-    columns: problems::COLUMNS,
+    columns: &[("object", 0), ("severity", 2), ("for", 0), ("problem", 0)],
+    fields: CAUSE,
     known: Some(|Known { world, .. }| world.problems().iter().map(problems::row).collect()),
     details: &["remedy", "problem", "effects"],
     empty: "no problems",

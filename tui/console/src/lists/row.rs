@@ -36,11 +36,6 @@ impl FromIterator<Row> for Table {
 }
 
 impl Table {
-    /// A reply of several groups has no index.
-    pub(super) fn at_entry(self, applied: u64) -> Table {
-        Table { state: if applied == 0 { String::new() } else { format!("as of entry {applied}") }, ..self }
-    }
-
     /// Notes which rows are left out, if any are.
     pub(super) fn lacking(self, tone: Tone, note: Option<String>) -> Table {
         Table { is_partial: self.is_partial || note.is_some(), ..self }.noting(tone, note)

@@ -64,9 +64,7 @@ const ADD: FormSpec = FormSpec {
 
 async fn read(reader: Reader, _: Request) -> Answer {
     let read = schedules::read(&reader).await?;
-    Ok(Table::from_iter(read.found.schedules.iter().map(schedule_row))
-        .at_entry(read.found.applied)
-        .without(&read.missing))
+    Ok(Table::from_iter(read.found.schedules.iter().map(schedule_row)).without(&read.missing))
 }
 
 async fn read_details(reader: Reader, request: Request) -> Answer {

@@ -54,6 +54,8 @@ pub(crate) enum Action {
     Zoom,
     Stage,
     Picture,
+    /// Opens the picture, and from there the messages.
+    Raft,
     Matrix,
     NextMessage,
     DropMessage,
@@ -352,7 +354,8 @@ const TABLE: &[Binding] = &[
     row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
     row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
     row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "the overview: problems, nodes, queues, throughput, events"),
-    row(ANY, "messages", &["2"], Action::Go(View::Messages), "messages between nodes, in causal order"),
+    row(ANY, "raft", &["2"], Action::Raft, "the picture of the cluster; from there, the messages").footer("messages"),
+    row(ANY, "messages", &[], Action::Go(View::Messages), "messages between nodes, in causal order"),
     row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
     row(ANY, "queues", &["5"], Action::Go(View::Queues), "queues with job counts"),
@@ -393,7 +396,7 @@ const TABLE: &[Binding] = &[
         Action::OnNodes(nodes::TIMEOUT),
         "let the election timeout of a node expire, so that it campaigns",
     )
-    .footer("timeout"),
+    .footer("start an election"),
     row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),
     row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture")
         .footer("message"),
@@ -419,7 +422,7 @@ const TABLE: &[Binding] = &[
     row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, the content of a page, or the last command")
         .footer("copy"),
     row(ANY, "mouse", &["M"], Action::Mouse, "mouse on or off (while on, shift selects text)"),
-    row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono"),
+    row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono, the terminal's own"),
     row(ANY, "repaint", &["ctrl-l"], Action::Repaint, "redraw the screen"),
     row(ANY, "suspend", &["ctrl-z"], Action::Suspend, "suspend; fg returns"),
     row(ANY, "palette", &[":"], Action::Palette, "run a command, or open a list: `:workers`, `:users`, `:job 17`")

@@ -1,13 +1,13 @@
 //! Forms: the arguments of a command, filled in one by one.
 //!
-//! A form makes a command line, which is then parsed as always. The words of the line are in the [`FormSpec`]; the options,
-//! their help and which of them are required come from the parser of the command. So a new option of a command is also in
+//! A form makes a command line, which is then parsed as always. The words of the line are in the [`FormSpec`]; the options
+//! and which of them are required come from the parser of the command. So a new option of a command is also in
 //! its form.
 
 use clap::Arg;
 use raftdeck_control::{commands::Command, verbs::Verbs};
 
-use super::text_field::Field;
+use super::{form_hints, text_field::Field};
 use crate::lists::declaration::{FormSpec, Word};
 
 pub(crate) const SUBMIT: FormSpec = FormSpec {
@@ -77,20 +77,12 @@ impl Entry {
         }
     }
 
-    fn option(option: &Arg) -> Entry {
-        let help = option.get_help().map(ToString::to_string).unwrap_or_default();
+    fn option(verb: &str, option: &Arg) -> Entry {
         let is_flag = !option.get_action().takes_values();
-        let example = match option.get_value_names().unwrap_or_default().concat().as_str() {
-            "DURATION" => "e.g. 50ms".to_owned(),
-            "[-]DURATION" => "e.g. 5s or -5s".to_owned(),
-            "PERCENT" => "e.g. 10%".to_owned(),
-            "PERIOD" => "e.g. 2s".to_owned(),
-            other => other.to_owned(),
-        };
         let first = option.get_default_values().first().filter(|_| !is_flag);
         Entry {
             label: label(option),
-            hint: if is_flag { help } else { format!("{example}: {help}") },
+            hint: form_hints::of(verb, option.get_long().unwrap_or_default()).to_owned(),
             text: Field::new(&first.map(|first| first.to_string_lossy()).unwrap_or_default()),
             kind: option.get_value_names().unwrap_or_default().concat().to_lowercase(),
             is_verbatim: false,
@@ -147,7 +139,7 @@ impl Form {
             options => options.contains(&long),
         };
         let options = parser.get_arguments().filter(|option| option.get_long().is_some_and(is_offered));
-        let mut entries: Vec<Entry> = words.chain(options.map(Entry::option)).collect();
+        let mut entries: Vec<Entry> = words.chain(options.map(|option| Entry::option(spec.verb(), option))).collect();
         for (at, entry) in entries.iter_mut().enumerate() {
             if let Some(text) = given(&entry.label.replace(' ', "-")) {
                 entry.takes_minus |= at + 1 == spec.words.len() && !entry.is_verbatim;

@@ -6,12 +6,13 @@
 pub(crate) mod bindings;
 pub(crate) mod clock;
 pub(crate) mod form;
+mod form_hints;
 pub(crate) mod keymap;
 pub(crate) mod lesson;
 pub(crate) mod listing;
 pub(crate) mod messages;
 pub mod msg;
-mod picture;
+pub(crate) mod picture;
 pub(crate) mod range;
 pub(crate) mod register;
 pub(crate) mod section;
@@ -59,6 +60,7 @@ use crate::{
     style::theme::{Skin, Tone},
     world::{
         World,
+        entries::EntryId,
         events::{self, Stamp},
         fact::{Fact, Record, Slot, Time},
         filter::{Filter, Takes},
@@ -72,8 +74,9 @@ use crate::{
 /// Time between two frames while time is played.
 pub(crate) const FRAME: Duration = Duration::from_millis(33);
 
-/// Time between two frames while messages travel in the live picture.
-pub(crate) const PICTURE_FRAME: Duration = Duration::from_millis(45);
+/// Time between two frames while messages travel in the live picture, and in its small form in the overview.
+const PICTURE_FRAME: Duration = Duration::from_millis(45);
+const SMALL_PICTURE_FRAME: Duration = Duration::from_millis(100);
 
 /// Shortest time between two frames that are drawn because of messages from nodes.
 pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
@@ -217,6 +220,12 @@ pub(crate) struct Drawn {
     pub(crate) flights: Vec<Flight>,
     /// The nodes in the picture.
     pub(crate) cards: Vec<(Rect, Slot)>,
+    /// The texts on the links of the picture.
+    pub(crate) labels: Vec<Rect>,
+    /// The boxes of the logs, each with the node and the entry that it stands for.
+    pub(crate) entries: Vec<(Rect, Slot, EntryId)>,
+    /// The problems of the live overview, each with the time at which it appeared there.
+    pub(crate) problems_seen: Option<BTreeMap<String, Option<u64>>>,
     /// The last line of a page that can be the first on the screen.
     pub(crate) top_max: Option<usize>,
 }
@@ -419,7 +428,7 @@ impl Model {
         if self.playing() {
             Some(FRAME)
         } else if live && self.is_picture_moving() {
-            Some(PICTURE_FRAME)
+            Some(if self.is_stage() { PICTURE_FRAME } else { SMALL_PICTURE_FRAME })
         } else if self.toast.is_some()
             || self.is_clock_held()
             || self.needs_data()

@@ -1,10 +1,13 @@
 //! What the picture of the cluster shows, as far as that depends on the operator.
 
 use super::{Model, Source, view::View};
-use crate::{
-    history::past::Playback,
-    world::traffic::{Flight, is_eventful},
+use crate::world::{
+    entries::EntryId,
+    traffic::{Flight, Pace, is_eventful},
 };
+
+/// How long the cards take to slide to their new seats.
+pub(crate) const SLIDE_MS: u64 = 400;
 
 impl Model {
     /// Lessons and simulations are about Raft itself, and their faults are intended.
@@ -21,8 +24,27 @@ impl Model {
     /// The messages in the picture.
     pub(crate) fn flights(&self) -> Vec<Flight> {
         let shows_routine = self.playback.is_some() || self.is_stage();
-        let stretched = self.playback.as_ref().and_then(Playback::stretched);
-        self.shown().flights(stretched, |message| shows_routine || is_eventful(message))
+        let pace = match &self.playback {
+            None => Pace::Running,
+            Some(playback) if playback.playing && !playback.is_replaying() && !self.is_teaching() => Pace::Running,
+            Some(playback) => playback.stretched().map_or(Pace::Still, Pace::Stretched),
+        };
+        self.shown().flights(pace, |message| shows_routine || is_eventful(message))
+    }
+
+    /// Returns how far an animation has come that began at a time of the run: from 0 to 1. A paused screen shows its end.
+    pub(crate) fn animation(&self, began_run_ms: u64, lasts_ms: u64) -> f32 {
+        if self.playback.as_ref().is_some_and(|playback| !playback.playing || playback.is_replaying()) {
+            return 1.0;
+        }
+        (self.shown().now.run_ms.saturating_sub(began_run_ms) as f32 / lasts_ms as f32).min(1.0)
+    }
+
+    /// Returns a word or two for a log entry, if its purpose is known: `job 7`, `no-op`, `x=3`.
+    pub(crate) fn entry_name(&self, entry: EntryId, cells: usize) -> Option<String> {
+        let entries = &self.shown().entries;
+        let written = self.register.as_ref().and_then(|register| register.name_of(entries, entry));
+        written.or_else(|| entries.name(entry, cells))
     }
 
     /// The message that the operator has opened, for as long as time stands still with it in the picture.
@@ -36,8 +58,13 @@ impl Model {
     }
 
     /// Whether the live picture needs a steady flow of frames.
-    pub(super) fn is_picture_moving(&self) -> bool {
-        let has_traffic = !self.last_frame.cards.is_empty() && self.live.has_eventful_traffic();
-        self.view == View::Cluster && (self.is_stage() || has_traffic)
+    pub(crate) fn is_picture_moving(&self) -> bool {
+        if self.view != View::Cluster || self.is_stage() {
+            return self.view == View::Cluster;
+        }
+        // One more frame than the animation takes shows its end.
+        let slides = self.live.seating.changed_run_ms.is_some_and(|at_ms| self.now.run_ms < at_ms + 2 * SLIDE_MS);
+        let has_traffic = !self.last_frame.flights.is_empty() || self.live.has_eventful_traffic();
+        !self.last_frame.cards.is_empty() && (slides || has_traffic)
     }
 }

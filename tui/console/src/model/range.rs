@@ -19,6 +19,8 @@ const RANGES: [Range; 5] = [
     Range { ms: DAY_MS, name: "24h" },
 ];
 
+const FIRST_RANGE: Range = Range { ms: 40_000, name: "40s" };
+
 impl Default for Range {
     fn default() -> Range {
         RANGES[1]
@@ -26,10 +28,14 @@ impl Default for Range {
 }
 
 impl Range {
-    /// The range of the overview: ten minutes, or one while little more than that is known.
+    /// The range of the overview: ten minutes, or less while little is known, so that a new cluster soon fills its graph.
     pub(crate) fn of_overview(world: &World) -> Range {
         let journal_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
-        if journal_ms.max(world.now.run_ms) <= 4 * MINUTE_MS { RANGES[0] } else { RANGES[1] }
+        match journal_ms.max(world.now.run_ms) {
+            known_ms if known_ms <= FIRST_RANGE.ms => FIRST_RANGE,
+            known_ms if known_ms <= 4 * MINUTE_MS => RANGES[0],
+            _ => RANGES[1],
+        }
     }
 
     /// Returns the next longer range, and after the longest the shortest.

@@ -1,11 +1,18 @@
 //! The writes and reads of `x` in the slow demo, and the sentence about each.
 
 use raftdeck_control::register::{Answer, KEY};
-use raftdeck_shared::client::ClientError;
+use raftdeck_shared::{client::ClientError, ids::Index};
 
 use crate::{
-    style::{text::fit, theme::Tone},
-    world::{followed::Phrase, node::Node},
+    style::{
+        text::{clean, fit},
+        theme::Tone,
+    },
+    world::{
+        entries::{Entries, EntryId},
+        followed::Phrase,
+        node::Node,
+    },
 };
 
 /// A longer value can only come from another client.
@@ -19,6 +26,29 @@ pub(crate) struct Register {
     pub(crate) open: Vec<(u64, Request)>,
     /// The newest request with its number, until a job takes its place below the logs.
     pub(crate) shown: Option<(u64, Request)>,
+    /// The writes that went to a leader and were not refused, oldest first.
+    pub(crate) sent: Vec<SentWrite>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentWrite {
+    pub(crate) value: u64,
+    /// The term of the leader, and the index at which its log ended before the write.
+    pub(crate) after: EntryId,
+}
+
+impl Register {
+    /// Returns `x=3` for the entry of a write. A node reports only that an entry changes keys. But nobody else writes to the demo, so
+    /// the entries that follow a write in its leader's log are those of the writes, in their order.
+    pub(crate) fn name_of(&self, entries: &Entries, entry: EntryId) -> Option<String> {
+        let earlier =
+            self.sent.iter().map(|write| write.after).filter(|after| after.term == entry.term && *after < entry);
+        let after = earlier.max().filter(|_| entries.has_write(entry))?;
+        let between = (after.index.0 + 1..entry.index.0).map(|index| EntryId { index: Index(index), ..entry });
+        let place = between.filter(|other| entries.has_write(*other)).count();
+        let write = self.sent.iter().filter(|write| write.after == after).nth(place)?;
+        Some(format!("{KEY}={}", write.value))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -77,9 +107,9 @@ fn equation(value: Option<&str>) -> String {
         .map_or_else(|| format!("no {KEY}"), |value| format!("{KEY}={}", fit(value, VALUE_CELLS_MAX, false).trim_end()))
 }
 
-/// Returns `x=3` for a running node that has applied a write.
+/// Returns the value that a running node has applied.
 pub(crate) fn applied(node: &Node) -> Option<String> {
     let summary = node.keys.as_ref()?.as_ref().ok()?;
     let row = summary.keys.iter().find(|row| row.key == KEY)?;
-    node.live().then(|| equation(Some(&raftdeck_shared::plain::plain(&row.value))))
+    node.live().then(|| fit(&clean(&row.value), VALUE_CELLS_MAX, false).trim_end().to_owned())
 }

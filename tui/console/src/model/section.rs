@@ -5,7 +5,8 @@ use super::{Model, bindings::Action, view::View};
 #[derive(Debug, PartialEq)]
 pub(crate) struct Section {
     pub(crate) title: &'static str,
-    /// The key of the first tab is that of the section.
+    /// The name of the binding that opens its first tab.
+    pub(crate) binding: &'static str,
     pub(crate) tabs: &'static [Tab],
 }
 
@@ -19,15 +20,17 @@ pub(crate) enum Tab {
 pub(crate) static SECTIONS: [Section; 5] = [
     Section {
         title: "Overview",
+        binding: "cluster",
         tabs: &[Tab::View(View::Cluster), Tab::View(View::Problems), Tab::View(View::Log), Tab::View(View::Admin)],
     },
     Section {
         title: "Raft",
-        tabs: &[Tab::View(View::Messages), Tab::Picture, Tab::View(View::Keys), Tab::View(View::Placement)],
+        binding: "raft",
+        tabs: &[Tab::Picture, Tab::View(View::Messages), Tab::View(View::Keys), Tab::View(View::Placement)],
     },
-    Section { title: "History", tabs: &[Tab::View(View::Election), Tab::View(View::Faults)] },
-    Section { title: "Jobs", tabs: &[Tab::View(View::Jobs)] },
-    Section { title: "Queues", tabs: &[Tab::View(View::Queues), Tab::View(View::Flow)] },
+    Section { title: "History", binding: "election", tabs: &[Tab::View(View::Election), Tab::View(View::Faults)] },
+    Section { title: "Jobs", binding: "jobs", tabs: &[Tab::View(View::Jobs)] },
+    Section { title: "Queues", binding: "queues", tabs: &[Tab::View(View::Queues), Tab::View(View::Flow)] },
 ];
 
 impl Tab {

@@ -101,7 +101,7 @@ fn restart_explains_why_it_is_refused() {
     let mut console = TestConsole::healthy();
     assert_eq!(console.keys("H"), [run(1, "heal")]);
     assert_eq!(console.keys("r"), []);
-    assert!(toast(&console).contains("not a local cluster"));
+    assert!(toast(&console).contains("not started by `up`"));
     console.model.is_local = true;
     assert_eq!(console.keys("r"), []);
     assert_eq!(toast(&console), "n1 is already running; `restart --rolling` restarts running nodes");
@@ -331,14 +331,14 @@ fn esc_goes_back_through_the_views() {
     assert_eq!(console.model.view, View::Log);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Cluster);
-    console.keys("3424");
+    console.keys("34224");
     let mut views = Vec::new();
     for _ in 0..4 {
         console.press(KeyCode::Esc);
         views.push(console.model.view);
     }
-    assert_eq!(views, [View::Messages, View::Election, View::Cluster, View::Cluster]);
-    console.keys("2/n1");
+    assert_eq!(views, [View::Messages, View::Cluster, View::Election, View::Cluster]);
+    console.keys("122/n1");
     console.press(KeyCode::Enter);
     console.press(KeyCode::Esc);
     assert_eq!((console.model.view, console.model.filter().is_none()), (View::Messages, true), "first the filter ends");
@@ -426,7 +426,7 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
 fn enter_on_a_message_selects_its_cause() {
     let mut console = TestConsole::healthy();
     election().into_iter().for_each(|o| console.observe(o));
-    console.keys("2aw");
+    console.keys("22aw");
     let rows = crate::model::messages::rows(&console.model).len();
     assert_eq!(rows, 5, "`a` hides appends and `w` hides jobs");
     console.keys("k");
@@ -631,9 +631,10 @@ fn the_header_counts_jobs_like_the_table() {
     let mut raw = status(2);
     (raw.queues[0].available, raw.queues[0].scheduled, raw.queues[0].discarded) = (17, 3, 5);
     console.status(raw);
+    console.keys("4");
     let header = |width| String::from_iter(text(&console.model, width, 24).lines().take(2));
     assert!(
-        [60, 80, 120, 200]
+        [80, 120, 200]
             .iter()
             .all(|width| header(*width).contains("17 waiting") && !header(*width).contains("discarded")),
         "{}\n{}",
@@ -655,8 +656,8 @@ fn terms_with_two_digits_are_shown_in_full() {
     console.run_ms = 20_000;
     console.press(KeyCode::Tab);
     let screen = text(&console.model, 120, 40);
-    assert!(screen.contains("[10]") && screen.contains("[11]") && !screen.contains("[1]"), "{screen}");
-    assert!(screen.contains("follower     11"), "{screen}");
+    assert!(screen.contains(" 10 11 11 ") && screen.contains("term 11"), "{screen}");
+    assert!(screen.contains("follower    11"), "{screen}");
 }
 
 /// The process of a removed node may continue to run.

@@ -168,13 +168,13 @@ fn a_small_step_and_a_clicker_run_the_clock_and_stay_in_the_present() {
 fn the_help_has_every_key_of_the_footer_and_those_of_the_clock() {
     let mut console = slow_motion();
     let footer = console.draw(80, 24).lines().last().unwrap().to_owned();
-    assert!(footer.starts_with(" p stop  ] step  K kill  x cut  s submit") && footer.contains("? help"), "{footer}");
+    assert!(footer.starts_with(" p stop time  ] step  K kill  x cut  s submit"), "{footer}");
     console.keys("?");
     let help = console.draw(80, 24);
     for label in ["p", "]", "K r", "x H", "s", "space", "- +", "i", "v", "c", ":"] {
         assert!(help.contains(&format!("│ {label}  ")), "{label}:\n{help}");
     }
-    assert!(help.contains("or without a quorum"), "{help}");
+    assert!(help.contains("without a majority"), "{help}");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn arrows_select_the_neighbour_in_their_direction_and_reach_every_card() {
 fn a_marked_card_keeps_the_cursor() {
     let mut console = slow_motion();
     console.keys(" ");
-    assert!(console.draw(80, 24).contains("▶■n1 follower"));
+    assert!(console.draw(80, 24).contains("▶ ■n1 "));
 }
 
 #[test]

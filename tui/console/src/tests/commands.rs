@@ -99,7 +99,7 @@ fn the_palette_highlights_the_row_that_enter_runs() {
 fn a_command_on_a_node_needs_a_visible_cursor() {
     let keys = "KxrXWDPCTf ";
     let names = ["kill", "cut", "restart", "transfer", "remove", "tab", "close-tab", "mark"];
-    for (view, zoomed) in [("2", ""), ("3", ""), ("5", ""), ("6", ""), ("7", ""), ("1", "z")] {
+    for (view, zoomed) in [("22", ""), ("3", ""), ("5", ""), ("6", ""), ("7", ""), ("1", "z")] {
         // The lists have keys of their own.
         for key in keys.chars().filter(|key| !matches!((view, *key), ("5", 'P' | 'D') | ("5" | "7", ' '))) {
             let mut console = TestConsole::healthy();
@@ -136,7 +136,7 @@ fn a_command_on_a_node_needs_a_visible_cursor() {
     }
     // A named node needs no cursor, and jobs have a cursor of their own.
     let mut console = TestConsole::healthy();
-    console.keys("2");
+    console.keys("22");
     console.enter("kill n3");
     assert_eq!(asked(&console).0, "raftdeck kill n3");
     for (name, wants) in [("cancel", "Press 4 for jobs"), ("heal-one", "Press 7 for faults")] {
@@ -319,7 +319,7 @@ fn a_command_that_would_be_refused_opens_no_dialog() {
         ("transfer n2", "n2 is already the leader"),
         ("timeout n1 n2", "n2 is the leader, which has no election timeout"),
         ("heal n5:3", "n5 is not reachable at "),
-        ("add n6", "this is not a local cluster"),
+        ("add n6", "this cluster was not started by `up`"),
         ("add a/b --peer h:1 --api h:2", "invalid value 'a/b' for '<NODE>': node name \"a/b\""),
         ("transfer n3 --connect h:1", "unexpected argument '--connect' found"),
     ] {

@@ -13,7 +13,10 @@ use crate::{
         bindings::Direction,
         msg::{Body, Msg},
     },
-    style::theme::{Skin, Theme, UNICODE},
+    style::{
+        glyphs::UNICODE,
+        theme::{Skin, Theme},
+    },
     update::playback,
     world::{
         events::Stamp,

@@ -26,7 +26,7 @@ fn row(console: &TestConsole, name: &str) -> String {
 fn an_idle_cluster_is_not_redrawn_and_shows_its_time() {
     let mut console = TestConsole::healthy();
     let first = text(&console.model, 120, 40);
-    assert!(first.contains("● LIVE as of 12:04:31 UTC"), "{first}");
+    assert!(first.contains("● LIVE as of 12:04:31"), "{first}");
     for second in 1..=60 {
         console.run_ms = second * 1_000;
         for id in 1..=5 {
@@ -51,11 +51,11 @@ fn a_silent_node_is_not_shown_as_live() {
     console.run_ms = 5_000;
     console.node(4, NodeMsg::Silent { since_run_ms: 4_200 });
     assert!(
-        row(&console, " n4 ").contains("silent ?") && row(&console, " n4 ").contains("no contact"),
+        row(&console, " n4 ").contains("no answer") && row(&console, " n4 ").contains("no contact"),
         "{}",
         row(&console, " n4 ")
     );
-    assert!(row(&console, "demo-5").contains("LIVE 4/5"));
+    assert!(row(&console, "demo-5").contains("console sees 4 of 5"));
     assert_eq!(
         console.model.redraw_after().map(|every| every.as_millis()),
         Some(1_000),
@@ -63,13 +63,13 @@ fn a_silent_node_is_not_shown_as_live() {
     );
     console.run_ms = 8_400;
     console.tell(Body::Tick);
-    assert!(row(&console, "! n4 ").contains("4.2s  unreachable"));
+    assert!(row(&console, "✗ n4 ").contains("unreachable") && row(&console, "✗ n4 ").ends_with("for 4.2s"));
     console.keys("z");
     assert!(row(&console, "  n4  ").contains("4.2s ago"), "{}", row(&console, "  n4  "));
     console.keys("z");
     // The paused display shows the same.
     console.keys("p");
-    assert!(row(&console, "  n4  ").contains("silent ?"));
+    assert!(row(&console, "  n4  ").contains("no answer"));
     console.keys("L");
     console.node(4, NodeMsg::Heard);
     assert!(
@@ -121,8 +121,8 @@ fn a_terminal_of_the_required_size_is_large_enough() {
 #[test]
 fn a_job_rate_needs_a_whole_second() {
     let mut console = TestConsole::healthy();
-    assert!(!row(&console, "Jobs/s").contains("completed"));
+    assert!(!console.draw(80, 24).contains("completed"));
     console.run_ms = 1_000;
     console.status(status(2));
-    assert!(row(&console, "Jobs/s").contains(" 0 completed"));
+    assert!(console.draw(80, 24).contains("completed    0"));
 }

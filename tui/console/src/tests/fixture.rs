@@ -16,7 +16,10 @@ use crate::{
         listing::Part,
         msg::{ActId, Body, Effect, Msg},
     },
-    style::theme::{Skin, Theme, UNICODE},
+    style::{
+        glyphs::UNICODE,
+        theme::{Skin, Theme},
+    },
     update::update,
     world::{
         fact::{Fact, NodeMsg, Slot, Time},
@@ -282,7 +285,7 @@ pub(super) fn split() -> TestConsole {
     console
 }
 
-fn cut(id: u64, peer: u64) -> wire::Fault {
+pub(super) fn cut(id: u64, peer: u64) -> wire::Fault {
     let fault = Some(wire::fault_spec::Fault::Cut(wire::CutFault { peer }));
     wire::Fault {
         id,

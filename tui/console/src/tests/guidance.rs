@@ -20,10 +20,14 @@ const VIEW_KEYS: &str = "1234567890U!";
 fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
     for (key, view) in VIEW_KEYS.chars().zip(View::ALL) {
         let mut console = TestConsole::healthy();
+        if view == View::Messages {
+            console.press(KeyCode::Char(key));
+            assert_eq!(console.model.tab(), Tab::Picture, "Raft opens on the picture");
+        }
         console.press(KeyCode::Char(key));
         assert_eq!(console.model.tab(), Tab::View(view));
         assert_eq!(SECTIONS.iter().filter(|section| section.tabs.contains(&Tab::View(view))).count(), 1);
-        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues\n"));
+        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues  "));
 
         console.keys("v");
         assert_eq!(console.model.tab(), Tab::Picture, "from {view:?}");
@@ -55,7 +59,7 @@ fn each_list_opens_by_name_and_its_help_is_whole_on_a_small_screen() {
 
 #[test]
 fn the_help_of_the_cluster_view_ends_with_its_legend_on_a_small_screen() {
-    for (keys, last_line) in [("?", "their jobs may be retried"), ("v?", "or without a quorum")] {
+    for (keys, last_line) in [("?", "their jobs may be retried"), ("v?", "without a majority")] {
         let mut console = TestConsole::healthy();
         console.keys(keys);
         let screen = console.draw(80, 24);
@@ -116,12 +120,12 @@ fn messages_end_with_their_reason() {
 }
 
 #[test]
-fn six_nodes_have_frames_and_down_never_moves_up() {
+fn six_nodes_have_full_cards_and_down_never_moves_up() {
     let mut console = TestConsole::new(6);
     (1..=6).for_each(|id| console.snapshot(wire::NodeStatus { voters: (1..=6).collect(), ..status(id) }));
     console.keys("v");
     let screen = console.draw(80, 24);
-    assert!(screen.contains("╭ n6 follower"), "{screen}");
+    assert!(console.model.last_frame.cards.iter().all(|(card, _)| card.height == 3), "{screen}");
     console.keys("g");
     let mut rows = Vec::new();
     for _ in 0..8 {

@@ -165,7 +165,7 @@ fn the_graphs_show_a_day() {
     load(&mut console, 1, (1..1_440).map(sample).collect());
     console.keys("5www");
     let screen = console.draw(120, 40);
-    for label in ["last 24h", "2000│", "50│", "5.0ms│", "00:04"] {
+    for label in ["last 24h", "  2000 ", "  50 ", " 5.0ms ", "00:04"] {
         assert!(screen.contains(label), "{label}:\n{screen}");
     }
 }

@@ -8,9 +8,11 @@ use super::{
     screens::answer_flow,
 };
 use crate::{
-    lists::{self, row::Table},
+    lists::{self, declaration::Does, row::Table},
     model::{
         Dialog,
+        bindings::{self, Action},
+        form::Form,
         listing::Part,
         msg::{Body, Effect},
         view::View,
@@ -210,7 +212,7 @@ fn click(console: &mut TestConsole, text: &str) -> Vec<Effect> {
 #[test]
 fn a_click_selects_and_the_next_one_opens() {
     let mut console = TestConsole::healthy();
-    click(&mut console, "n3     follower");
+    click(&mut console, "n3  follower");
     click(&mut console, "K kill");
     assert_eq!(click(&mut console, "Do it"), [run(1, "kill n3")]);
     click(&mut console, "4 Jobs");
@@ -258,8 +260,11 @@ fn the_help_begins_with_the_keys_of_the_view() {
 #[test]
 fn a_partition_has_sides_and_a_quorum_without_a_spare_vote_says_so() {
     let screen = split().draw(160, 40);
-    let cut_off = Vec::from_iter(screen.lines().filter(|line| line.contains("cut off")));
-    assert!(matches!(cut_off[..], [row] if row.contains(" n4 ")) && screen.contains("no vote to spare"), "{screen}");
+    let cut_off = Vec::from_iter(screen.lines().filter(|line| line.contains("cut off,")));
+    assert!(
+        matches!(cut_off[..], [row] if row.contains(" n4 ")) && screen.contains("one more failure stops it"),
+        "{screen}"
+    );
 }
 
 #[test]
@@ -271,7 +276,7 @@ fn a_small_screen_keeps_the_leader_and_the_node_that_is_down() {
     }
     console.lose(13);
     console.enter("sort name");
-    for (keys, row) in [("", "{}  "), ("\t\t", "│ {}"), ("2", " {}")] {
+    for (keys, row) in [("", "{}  "), ("\t\t", "│ {}"), ("22", " {}")] {
         for key in keys.chars() {
             console.press(if key == '\t' { KeyCode::Tab } else { KeyCode::Char(key) });
         }
@@ -371,5 +376,38 @@ fn refused_credentials_are_no_outage() {
         console.node(id, crate::world::fact::NodeMsg::Retrying { at_run_ms: 500, why, cause });
     }
     let screen = console.draw(80, 24);
-    assert!(screen.contains("│ the token is revoked") && !screen.contains("quorum"), "{screen}");
+    assert!(
+        screen.contains("Access refused   the token is revoked")
+            && !screen.contains("quorum")
+            && !screen.to_lowercase().contains("down"),
+        "{screen}"
+    );
+}
+
+#[test]
+fn details_begin_with_the_error_and_do_not_repeat_their_row() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    console.list_jobs(jobs());
+    let failed = wire::Job { error: "exit code 1: no such file".into(), ..job() };
+    console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(failed, UNIX_MS));
+    let screen = console.draw(120, 40);
+    let (list, details) = screen.split_once(" Details ").unwrap();
+    let labels = Vec::from_iter(details.lines().skip(1).filter_map(|line| line.strip_prefix("│ ")?.split(' ').next()));
+    assert_eq!(labels[..2], ["error", "payload"], "{screen}");
+    assert!(list.contains("handler") && !labels.contains(&"handler") && !labels.contains(&"state"), "{screen}");
+}
+
+#[test]
+fn each_option_of_a_form_has_a_hint_that_fits_its_field() {
+    let mut wrong = Vec::new();
+    for binding in bindings::ALL.iter() {
+        let (Action::Form(spec) | Action::OnRows(Does::Form(spec))) = binding.action else { continue };
+        for entry in Form::new(spec, &VERBS, (&[], &[]), |_| None).entries.iter().skip(spec.words.len()) {
+            if !(1..=50).contains(&entry.hint.len()) {
+                wrong.push(format!("{} --{}: {:?}", spec.verb(), entry.label, entry.hint));
+            }
+        }
+    }
+    assert_eq!(wrong, [""; 0]);
 }

@@ -23,7 +23,10 @@ use crate::{
         Model,
         msg::{ActId, Body, Msg},
     },
-    style::theme::{Skin, Theme, UNICODE},
+    style::{
+        glyphs::UNICODE,
+        theme::{Skin, Theme},
+    },
     update::update,
     world::{fact::Fact, node::Conn},
 };

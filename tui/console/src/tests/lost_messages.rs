@@ -60,7 +60,7 @@ fn a_vote_request_counts_as_lost_after_a_second_without_an_answer() {
     ];
     assert_eq!(lost(&console), both);
     // Each row can be selected, and Enter goes to its cause.
-    console.keys("2");
+    console.keys("22");
     let rows = messages::rows(&console.model).len();
     let selected: Vec<_> = (0..rows)
         .map(|_| {
@@ -103,7 +103,7 @@ fn messages_dropped_by_a_fault_are_one_row_a_second() {
     console.run_ms = 5_000;
     console.status(wire::NodeStatus { boot_id: "boot-1b".into(), ..dropped(3, 5_000) });
     assert_eq!(lost(&console).last().map(String::as_str), Some("lost 3 messages from n1 to n4: link cut"));
-    console.keys("2");
+    console.keys("22");
     let screen = text(&console.model, 120, 40);
     assert!(screen.contains("───── 3 lost: link cut ──────"), "{screen}");
     assert!(screen.contains("lost 3 messages from n1 to n4: link cut"), "the details below the list: {screen}");
@@ -122,7 +122,7 @@ fn replies_to_clients_are_shown_for_the_leader_only() {
     console.observe(changed(21, 3, Submitted(job)));
     console.observe(changed(22, 2, Claimed(wire::JobsClaimed { jobs: Some(job), worker: "n4".into() })));
     console.observe(changed(23, 2, Due(2)));
-    console.keys("2");
+    console.keys("22");
     let screen = text(&console.model, 120, 40);
     let line = |words: &str| screen.lines().filter(|l| l.contains(words)).collect::<Vec<_>>();
     let submitted = line("job 9 submitted");

@@ -15,6 +15,7 @@ mod leaving;
 mod lesson;
 mod lists;
 mod live;
+mod look;
 mod lost_messages;
 mod observations;
 mod overview;

@@ -108,7 +108,7 @@ fn a_leader_that_only_the_console_cannot_reach_still_leads() {
     assert_eq!(console.model.live.overview().leader, Some(Slot(1)));
     let screen = console.draw(120, 40);
     assert!(
-        screen.contains("UNREACHABLE") && !screen.contains("NO LEADER") && !screen.contains("quorum OK"),
+        screen.contains("Leader unreachable") && screen.contains("n2 leads term 7") && screen.contains("not reachable"),
         "{screen}"
     );
 }
@@ -136,11 +136,11 @@ fn a_leader_is_stale_only_once_candidates_have_taken_its_majority() {
     for id in [5, 4] {
         console.status(candidate(id));
         let screen = console.draw(120, 40);
-        assert!(screen.contains("leader n2 T7") && !screen.contains("STALE"), "{screen}");
+        assert!(screen.contains("n2 leads term 7") && !screen.contains("stale leader"), "{screen}");
     }
     console.status(candidate(3));
     let screen = console.draw(120, 40);
-    assert!(screen.contains("NO LEADER") && screen.contains("STALE"), "{screen}");
+    assert!(screen.contains("No leader") && screen.contains("stale leader"), "{screen}");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn the_time_without_a_leader_is_calculated_from_the_clocks_of_the_nodes() {
     // The status of the new leader arrives late.
     console.run_ms = 4_000;
     console.status(wire::NodeStatus { role: wire::Role::Leader.into(), term: 8, at_ms: UNIX_MS + 3_000, ..status(3) });
-    assert_eq!(events(&console).last().map(String::as_str), Some("n3 elected in T8 after 1.3s without a leader"));
+    assert_eq!(events(&console).last().map(String::as_str), Some("n3 wins term 8 after 1.3s without a leader"));
     assert!(console.model.live.leadership.lost.is_none());
 }
 
@@ -190,7 +190,7 @@ fn the_time_without_a_leader_starts_when_its_connections_break() {
     }
     console.lose(2);
     console.status(wire::NodeStatus { role: wire::Role::Leader.into(), term: 8, at_ms: UNIX_MS + 500, ..status(3) });
-    assert_eq!(events(&console).last().map(String::as_str), Some("n3 elected in T8 after 40ms without a leader"));
+    assert_eq!(events(&console).last().map(String::as_str), Some("n3 wins term 8 after 40ms without a leader"));
 }
 
 /// The last statuses of the followers are 400 ms old, but the old leader had a majority until the transfer.
@@ -202,7 +202,7 @@ fn the_time_without_a_leader_starts_with_a_transfer() {
     console.observe(seen(2, 3, UNIX_MS + 412, 8, role(wire::Role::Leader, None)));
     console.status(wire::NodeStatus { role: wire::Role::Leader.into(), term: 8, at_ms: UNIX_MS + 500, ..status(3) });
     let events = events(&console);
-    assert!(events.iter().any(|event| event == "n3 elected in T8 after 12ms without a leader"), "{events:?}");
+    assert!(events.iter().any(|event| event == "n3 wins term 8 after 12ms without a leader"), "{events:?}");
 }
 
 #[test]

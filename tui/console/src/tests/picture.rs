@@ -8,11 +8,15 @@ use raftdeck_shared::{
     ids::Index,
     wire::{MessageKind, Role, SentMessage, VoteRefusal, observation::What},
 };
-use ratatui::{buffer::Buffer, layout::Rect};
+use ratatui::{
+    buffer::{Buffer, Cell},
+    layout::Rect,
+    style::Modifier,
+};
 
 use super::{
     fixture::{TestConsole, split},
-    screens::{snapshot, text},
+    screens::{buffer, snapshot, text},
     simulated::Console,
     simulation,
 };
@@ -30,14 +34,14 @@ use crate::{
 };
 
 /// Runs a scenario to its end, and shows the stage.
-fn staged(text: &str, seed: u64) -> Console {
+pub(super) fn staged(text: &str, seed: u64) -> Console {
     let mut console = Console::new(simulation::of_scenario(Scenario::parse(text).unwrap(), seed, String::new()));
     console.type_keys("LL");
     console.model.toast = None;
     console
 }
 
-fn drawn(model: &Model, width: u16, height: u16) -> Drawn {
+pub(super) fn drawn(model: &Model, width: u16, height: u16) -> Drawn {
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     views::render(model, buffer.area, &mut buffer)
 }
@@ -212,29 +216,18 @@ fn places(model: &Model, width: u16, height: u16) -> BTreeMap<String, Rect> {
 }
 
 #[test]
-fn panes_and_nodes_keep_their_places_whatever_happens() {
-    for layout in ["", "v"] {
-        let mut consoles = [TestConsole::healthy(), split(), TestConsole::healthy(), TestConsole::healthy()];
-        consoles[2].lose(2);
-        consoles[3].keys("p");
-        for console in &mut consoles {
-            console.keys(layout);
-        }
-        for (width, height) in [(80, 24), (100, 30), (120, 40), (200, 60)] {
-            for console in &consoles {
-                let screen = text(&console.model, width, height);
-                assert_eq!(
-                    places(&console.model, width, height),
-                    places(&consoles[0].model, width, height),
-                    "{screen}"
-                );
-                assert!(
-                    [if layout == "v" { "Logs" } else { "Queues" }, "waiting", "follower"]
-                        .iter()
-                        .all(|word| screen.contains(word)),
-                    "{screen}"
-                );
-            }
+fn the_panes_and_cards_of_the_stage_keep_their_places_unless_there_is_a_partition() {
+    let mut consoles = [TestConsole::healthy(), TestConsole::healthy(), TestConsole::healthy(), split()];
+    consoles[1].lose(2);
+    consoles[2].keys("p");
+    for console in &mut consoles {
+        console.keys("v");
+    }
+    for (width, height) in [(80, 24), (100, 30), (120, 40), (200, 60)] {
+        let [healthy, down, paused, split] = consoles.each_ref().map(|console| places(&console.model, width, height));
+        assert_eq!((&down, &paused), (&healthy, &healthy));
+        for (name, place) in &healthy {
+            assert_eq!(split[name] == *place, name.starts_with("Pane"), "{name} at {width}x{height}");
         }
     }
 }
@@ -249,7 +242,7 @@ fn a_partition_is_one_line_with_its_remedy() {
     let kinds = BTreeSet::from_iter(console.model.live.problems().iter().map(|finding| finding.kind));
     assert_eq!(kinds, [Kind::Unreachable, Kind::FaultInjected].into());
     let screen = text(&console.model, 80, 24);
-    assert!(screen.lines().any(|line| line.contains("injected: cut") && line.contains("H heals")), "{screen}");
+    assert!(screen.lines().any(|line| line.contains("n4  cut off (injected)") && line.contains("H heals")), "{screen}");
 }
 
 #[test]
@@ -269,7 +262,7 @@ fn an_election_of_milliseconds_is_replayed_message_by_message() {
     let election = [MessageKind::PreVoteRequest, MessageKind::PreVote, MessageKind::VoteRequest, MessageKind::Vote];
     assert!(travelled.starts_with(&election), "{travelled:?}");
     let screen = text(&console.model, 80, 24);
-    assert!(screen.contains("wins T2 with a majority, 3 of 5 votes: n"), "{screen}");
+    assert!(screen.contains("wins term 2 with a majority, 3 of 5 votes: n"), "{screen}");
 }
 
 #[test]
@@ -284,22 +277,19 @@ fn a_click_selects_a_node_and_opens_a_message() {
     let (message, _) = hits.iter().find(|(_, hit)| matches!(hit, Hit::Message(_))).unwrap();
     console.tell(0, Body::Click(message.x, message.y));
     let screen = text(&console.model, 80, 24);
-    assert!(screen.contains("n1 to n2 in T1") && screen.contains("RequestVote: vote for me in T1"), "{screen}");
+    assert!(screen.contains(" in term 1 (") && screen.contains("RequestVote: vote for me in term 1"), "{screen}");
+    let opened = console.model.opened_message;
     console.type_keys("i");
-    assert!(text(&console.model, 80, 24).contains("n1 to n3 in T1"));
+    assert!(console.model.opened_flight().is_some_and(|next| Some(next.message) != opened));
 }
 
-/// The words of a lesson's text that name something on the screen: those in capitals, those in quotes, and brackets.
+/// The words of a lesson's text that name something on the screen: those in capitals, those in quotes, and the timer.
 fn pointers(text: &str) -> Vec<&str> {
     let words = text.split(|character: char| !character.is_alphabetic());
     let capitals = words.filter(|word| word.len() > 3 && word.chars().all(char::is_uppercase));
     // A quote that begins with a capital is an answer of the reader.
     let quoted = text.split('"').skip(1).step_by(2).filter(|quote| !quote.starts_with(char::is_uppercase));
-    let marks = [("in [ ]", "["), ("into [ ]", "["), ("in ( )", "("), ("with !", "!"), ("the bar", "━")];
-    capitals
-        .chain(quoted)
-        .chain(marks.into_iter().filter(|(words, _)| text.contains(words)).map(|(_, mark)| mark))
-        .collect()
+    capitals.chain(quoted).chain(text.contains("the bar").then_some("━")).collect()
 }
 
 #[tokio::test]
@@ -336,7 +326,11 @@ async fn check_pointers_of_lessons(count: usize) {
                 wanted.extend(model.shown().nodes.iter().map(|node| node.name.clone()));
             }
             wanted.retain(|word| !view.contains(word));
-            if !wanted.is_empty() || !header.to_lowercase().contains("leader") {
+            let is_struck = |cell: &Cell| cell.modifier.contains(Modifier::CROSSED_OUT);
+            if said.contains("struck through") && !buffer(&model, 80, 24).content.iter().any(is_struck) {
+                wanted.push("struck through".into());
+            }
+            if !wanted.is_empty() || !["lead", "election"].iter().any(|word| header.contains(word)) {
                 missing.push(format!("{}, page {at}: {wanted:?}\n{screen}", entry.name));
             }
         }

@@ -12,7 +12,10 @@ use crate::{
         Model,
         msg::{ActId, Body, Effect},
     },
-    style::theme::{Skin, Theme, UNICODE},
+    style::{
+        glyphs::UNICODE,
+        theme::{Skin, Theme},
+    },
     update::playback,
     world::{
         fact::{NodeMsg, Slot},

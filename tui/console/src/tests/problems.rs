@@ -53,7 +53,7 @@ fn a_healthy_first_screen_has_no_colour_of_trouble() {
     console.status(wire::NodeStatus { election_left_ms: 400, ..status(1) });
     let alarming = [Tone::Warn, Tone::Bad].map(|tone| console.model.skin.style(tone).fg.unwrap());
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {
-        assert!(console.draw(width, height).contains("no problems"));
+        assert!(console.draw(width, height).contains("No problems"));
         for cell in buffer(&console.model, width, height).content.iter().filter(|cell| cell.symbol() != " ") {
             assert!(!alarming.contains(&cell.fg) && !alarming.contains(&cell.bg), "{width}: {cell:?}");
         }

@@ -18,7 +18,10 @@ use crate::{
     io::screenshot,
     lists::{self, row::Table},
     model::{Model, listing::Part, msg::Body, view::View},
-    style::theme::{ASCII, Theme, Tone},
+    style::{
+        glyphs::ASCII,
+        theme::{Theme, Tone},
+    },
     views,
     world::fact::{Fact, KeysRead, Slot},
 };
@@ -35,17 +38,19 @@ pub(super) fn text(model: &Model, width: u16, height: u16) -> String {
     screenshot::text(&buffer(model, width, height))
 }
 
-/// The style of each cell as a letter: `.` plain, `b` bold, `d` dim, `g` good, `w` warning, `x` bad, `f` focus or key, `y`
-/// action of the operator, `C` cursor; a digit is the colour of a term.
+/// The style of each cell as a letter: `.` plain, `b` bold, `d` dim, `g` good, `w` warning, `x` bad, `f` focus,
+/// `C` reversed; a digit is the colour of a term.
 fn roles(model: &Model, width: u16, height: u16) -> String {
-    let buffer = buffer(model, width, height);
+    // Painted themes have too many shades for letters.
+    let mut model = model.clone();
+    model.skin.theme = Theme::Terminal;
+    let buffer = buffer(&model, width, height);
     let tones = [
         ('d', Tone::Dim),
         ('f', Tone::Focus),
         ('g', Tone::Good),
         ('w', Tone::Warn),
         ('x', Tone::Bad),
-        ('y', Tone::You),
         ('b', Tone::Title),
         ('0', Tone::Term(0)),
         ('1', Tone::Term(1)),
@@ -181,6 +186,10 @@ fn dialogs() {
 /// Opens a view and answers its requests.
 fn with_view(mut console: TestConsole, keys: &str) -> TestConsole {
     let view = View::ALL[keys[..1].parse::<usize>().expect("a digit") - 1];
+    // The messages are behind the picture.
+    if view == View::Messages {
+        console.keys("v");
+    }
     console.keys(keys);
     assert_eq!(console.model.view, view);
     console.list_jobs(jobs());
@@ -222,7 +231,7 @@ fn views() {
         let name = View::ALL[view.parse::<usize>().expect("a digit") - 1].name();
         consoles.push((format!("{name}, nothing known"), {
             let mut console = TestConsole::new(5);
-            console.keys(view);
+            console.keys(if view == "2" { "22" } else { view });
             console
         }));
         for (state, console) in [
@@ -355,7 +364,7 @@ fn cells_have_the_style_of_their_role() {
 fn the_ascii_skin_draws_only_ascii_characters() {
     let mut console = with_election(split());
     console.model.skin.glyphs = ASCII;
-    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8", "9", "U"] {
+    for keys in ["", "K", "W", "?", ":", "2", "2", "3", "4", "5", "6", "7", "8", "9", "U"] {
         console.model.dialog = None;
         console.keys(keys);
         let screen = text(&console.model, 120, 40);
@@ -369,35 +378,8 @@ fn the_mono_theme_has_no_colours_and_shows_the_cursor() {
     console.model.skin.theme = Theme::Mono;
     let buffer = buffer(&console.model, 120, 40);
     assert!(buffer.content.iter().all(|c| c.fg == Color::Reset && c.bg == Color::Reset));
-    let reversed = |y| buffer[(5, y)].modifier.contains(Modifier::REVERSED);
+    let reversed = |y| buffer[(4, y)].modifier.contains(Modifier::REVERSED);
     assert_eq!((1..13).filter(|y| reversed(*y)).count(), 1);
-}
-
-#[test]
-fn log_cells_have_the_colour_of_their_term_where_the_logs_differ() {
-    let mut console = split();
-    console.keys("v");
-    let model = console.model;
-    let buffer = buffer(&model, 120, 40);
-    let screen = text(&model, 120, 40);
-    let title = screen.lines().position(|line| line.contains(" Logs ")).unwrap() as u16;
-    let mut coloured = 0;
-    let mut quiet = 0;
-    for y in title + 1..=title + 6 {
-        for x in 1..118 {
-            let Ok(term) = buffer[(x, y)].symbol().parse() else { continue };
-            let back = buffer[(x, y)].style().bg;
-            match (buffer[(x - 1, y)].symbol(), buffer[(x + 1, y)].symbol()) {
-                ("[", "]") if back == Some(Color::Reset) => quiet += 1,
-                ("[", "]") | ("(", ")") | ("!", "!") => {
-                    assert_eq!(back, model.skin.style(Tone::Term(term)).bg, "at {x},{y}");
-                    coloured += 1;
-                }
-                _ => {}
-            }
-        }
-    }
-    assert!(coloured > 0 && quiet > 0, "{screen}");
 }
 
 #[test]
@@ -417,7 +399,7 @@ fn a_frozen_node_says_so_and_does_not_count() {
     let fault = wire::Fault { id: 1, spec: Some(wire::FaultSpec { fault: Some(freeze) }), ..Default::default() };
     console.observe(seen(1, 3, UNIX_MS + 1, 7, wire::observation::What::FaultStarted(Box::new(fault))));
     let screen = text(&console.model, 200, 60);
-    assert!(screen.contains("reaches 4 of 5") && screen.contains("LIVE 4/5"), "{screen}");
+    assert!(screen.contains("reaches 4 of 5") && screen.contains("4 of 5 nodes"), "{screen}");
     assert!(screen.lines().any(|line| line.contains("n3") && line.contains("FROZEN")), "{screen}");
 }
 
@@ -446,7 +428,7 @@ fn a_slow_disk_is_visible_in_every_size() {
     console.status(wire::NodeStatus { commit_latency: latency(14_000), fsync_latency: latency(900), ..status(2) });
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {
         let screen = text(&console.model, width, height);
-        let row = screen.lines().find(|line| line.contains(" n3     follower")).expect("a row");
+        let row = screen.lines().find(|line| line.contains("  n3  follower")).expect("a row");
         assert!(row.contains("slow disk"), "{screen}");
         assert!(width == 80 || screen.lines().next().unwrap().contains("p99 14ms"), "{screen}");
     }
@@ -473,14 +455,13 @@ fn the_logs_keep_the_place_where_they_part() {
     }
     assert!(console.draw(80, 24).contains("2 in conflict"));
     console.press(KeyCode::Tab);
-    let screen = text(&console.model, 80, 24);
-    let n4 = screen.lines().find(|line| line.contains("│ n4 B")).expect("the log of n4");
-    assert!(n4.contains("(6) !6! !6!"), "{screen}");
-    let leader = screen.lines().find(|line| line.contains("│ n2 ★")).expect("the log of n2");
-    assert!(
-        leader.contains("[7] [7] [7] ... [7]") && leader.trim_end_matches([' ', '│']).ends_with("[7]  ·"),
-        "{screen}"
-    );
+    let screen = console.draw(80, 24);
+    let entries_of = |slot| {
+        let drawn = console.model.last_frame.entries.iter().filter(move |(_, own, _)| own.0 == slot);
+        Vec::from_iter(drawn.map(|(.., entry)| (entry.index.0, entry.term.0)))
+    };
+    assert_eq!(entries_of(3), [(1839, 6), (1840, 6), (1841, 6)], "{screen}");
+    assert!(entries_of(1).contains(&(1840, 7)) && entries_of(1).contains(&(3950, 7)), "{screen}");
 }
 
 #[test]
@@ -499,10 +480,10 @@ fn the_timeline_marks_a_restart() {
     console.tell(Body::Tick);
     console.model.add_fact(Fact::Did { text: "YOU restart n5".into(), action: ActionKind::Start });
     console.run_ms = 10_000;
-    console.tell(Body::Tick);
+    console.keys("vp");
     let screen = text(&console.model, 120, 40);
-    let faults = screen.lines().find(|line| line.contains(" -1m ")).unwrap();
-    assert!(faults.contains("restart") && !faults.contains("healed"), "{faults}");
+    let timeline = screen.lines().find(|line| line.contains('▲')).unwrap();
+    assert!(timeline.contains("restart") && !timeline.contains("healed"), "{timeline}");
 }
 
 #[test]
@@ -520,6 +501,6 @@ fn the_last_term_is_shown_while_all_nodes_are_down() {
     (1..=5).for_each(|id| console.lose(id));
     for (width, height) in [(120, 40), (40, 10)] {
         let screen = text(&console.model, width, height);
-        assert!(screen.contains(" T7 ") && !screen.contains("T0"), "{screen}");
+        assert!(screen.contains("term 7") && !screen.contains("term 0"), "{screen}");
     }
 }

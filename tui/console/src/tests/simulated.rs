@@ -196,7 +196,7 @@ fn until_stops_at_the_next_event_of_its_kind() {
     };
     to("fault");
     let (at, line, _) = to("leader");
-    assert!((400..800).contains(&at) && line.contains("n3 elected in T2"), "{at} {line}");
+    assert!((400..800).contains(&at) && line.contains("n3 wins term 2"), "{at} {line}");
     assert_eq!(to("fault").1, "> crash n5");
     assert_eq!(to("event").1, "> run 100ms");
     to("fault");

@@ -14,10 +14,12 @@ fn line(console: &mut TestConsole, tally: Tally) -> (String, bool) {
     console.tell(Body::Tally(tally));
     let mut buffer = Buffer::empty(Rect::new(0, 0, 80, 24));
     views::render(&console.model, buffer.area, &mut buffer);
-    let cells = Vec::from_iter((0..80).map(|column| &buffer[(column, 21)]));
+    // It follows the title of the graph.
+    let row = console.draw(80, 24).lines().position(|line| line.contains("Jobs per second")).unwrap() as u16;
+    let cells = Vec::from_iter((20..78).map(|column| &buffer[(column, row)]));
     let red = console.model.skin.style(Tone::Bad).fg;
     (
-        String::from_iter(cells.iter().map(|cell| cell.symbol())).trim().to_owned(),
+        String::from_iter(cells.iter().map(|cell| cell.symbol())).trim_matches(['─', ' ']).to_owned(),
         cells.iter().any(|cell| Some(cell.fg) == red),
     )
 }
@@ -25,8 +27,8 @@ fn line(console: &mut TestConsole, tally: Tally) -> (String, bool) {
 #[test]
 fn a_lost_job_and_a_second_completion_each_turn_the_tally_red() {
     let mut console = TestConsole::healthy();
-    assert!(!console.draw(80, 24).contains("So far"), "only the demo has a tally");
-    let clean = "So far: 431 acknowledged, 420 completed  ✓ 0 lost  ✓ 0 completed twice";
+    assert!(!console.draw(80, 24).contains("so far"), "only the demo has a tally");
+    let clean = "so far: 431 acknowledged  ✓ 0 lost  ✓ 0 completed twice";
     assert_eq!(line(&mut console, CLEAN), (clean.to_owned(), false));
     assert_eq!(line(&mut console, Tally { lost: 1, ..CLEAN }), (clean.replace("✓ 0 lost", "✗ 1 lost"), true));
     let twice = clean.replace("✓ 0 completed", "✗ 1 completed");
@@ -35,10 +37,12 @@ fn a_lost_job_and_a_second_completion_each_turn_the_tally_red() {
 
 #[test]
 fn without_a_quorum_the_tally_cannot_tell_but_a_loss_stays_red() {
-    let unknown = "So far: 431 acknowledged, 420 completed  cannot tell without a quorum";
+    let unknown = "so far: 431 acknowledged  cannot tell without a quorum";
     let mut console = TestConsole::healthy();
     assert_eq!(line(&mut console, Tally { is_unconfirmed: true, ..CLEAN }), (unknown.to_owned(), false));
+    console.tell(Body::Tally(CLEAN));
     (1..=5).for_each(|node| console.lose(node));
-    assert_eq!(line(&mut console, CLEAN), (unknown.to_owned(), false));
-    assert!(line(&mut console, Tally { lost: 1, ..CLEAN }).1);
+    assert!(console.draw(80, 24).contains(unknown));
+    console.tell(Body::Tally(Tally { lost: 1, ..CLEAN }));
+    assert!(console.draw(80, 24).contains("✗ 1 lost"));
 }

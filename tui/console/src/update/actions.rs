@@ -9,6 +9,7 @@ use crate::{
         bindings::{Action, Binding, Direction, When},
         form,
         msg::Effect,
+        section::Tab,
         text_field::Field,
         view::View,
     },
@@ -88,7 +89,8 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             model.dialog = Some(Dialog::Filter(Field::new(&text)));
         }
         Action::Go(View::Cluster) => picture::open_overview(model),
-        Action::Picture => picture::open(model),
+        Action::Raft if model.tab() == Tab::Picture => navigation::go(model, View::Messages),
+        Action::Picture | Action::Raft => picture::open(model),
         Action::Go(view) => navigation::go(model, view),
         Action::List(list) => rows::show(model, list),
         Action::Open => return navigation::open(model),
@@ -148,7 +150,6 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Theme => {
             let at = Theme::ALL.iter().position(|theme| *theme == model.skin.theme).unwrap_or_default();
             model.skin.theme = Theme::ALL[(at + 1) % Theme::ALL.len()];
-            model.skin.has_own_background = true;
             model.notify(Tone::Plain, format!("theme {}", model.skin.theme.name()));
         }
     }

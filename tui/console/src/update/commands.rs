@@ -341,7 +341,7 @@ pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String>
     let node = *only("a tab", &targets::nodes(model))?;
     let name = node.name.clone();
     if !model.is_local {
-        return Err("this is not a local cluster: its nodes have no tabs here".into());
+        return Err("this cluster was not started by `up`: its nodes have no tabs here".into());
     }
     if close && node.live() {
         return Err(format!("{name} is running; kill it first"));

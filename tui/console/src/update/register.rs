@@ -4,17 +4,21 @@ use raftdeck_control::{
     commands::operation::only,
     register::{Answer, Call},
 };
-use raftdeck_shared::ids::NodeId;
+use raftdeck_shared::{
+    client::ClientError,
+    ids::{Index, NodeId, Term},
+    wire::Role,
+};
 
 use super::{commands, picture, targets};
 use crate::{
     model::{
         Model,
         msg::{ActId, Effect},
-        register::Request,
+        register::{Request, SentWrite},
     },
     style::{text::clean, theme::Tone},
-    world::{fact::Fact, node::Node},
+    world::{entries::EntryId, fact::Fact, node::Node},
 };
 
 /// Sends the next value. For a follower, it goes to the node that this follower takes for the leader, as after a redirect.
@@ -26,9 +30,12 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
         _ => (node.name.clone(), &node.api),
     };
     let api = api.clone();
+    let leading = leader.and_then(Node::live_status).filter(|status| status.role() == Role::Leader);
+    let after = leading.map(|status| EntryId { term: Term(status.term), index: Index(status.last) });
     let register = model.register.get_or_insert_default();
     register.written += 1;
     let value = register.written;
+    register.sent.extend(after.map(|after| SentWrite { value, after }));
     let act = begin(model, Request::Write { value, receiver, answer: None });
     Ok(vec![Effect::Register { act, api, call: Call::Write(value) }])
 }
@@ -64,7 +71,12 @@ pub(super) fn answered(model: &mut Model, act: ActId, call: Call, new: Answer) {
     let Some(at) = register.open.iter().position(|(number, _)| *number == act.0) else { return };
     let (_, request) = &mut register.open[at];
     match (&mut *request, call) {
-        (Request::Write { answer, .. }, _) => *answer = Some(new),
+        (Request::Write { answer, value, .. }, _) => {
+            if matches!(new, Err(ClientError::NotDone(_) | ClientError::Refused { .. })) {
+                register.sent.retain(|write| write.value != *value);
+            }
+            *answer = Some(new);
+        }
         (Request::Read { local, .. }, Call::LocalRead) => *local = Some(new),
         (Request::Read { linearizable, .. }, _) => *linearizable = Some(new),
     }

@@ -18,8 +18,8 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{
-    canvas::{Canvas, Line},
     node_state::mark,
+    widgets::canvas::{Canvas, Line},
 };
 use crate::{
     model::Model,

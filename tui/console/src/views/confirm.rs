@@ -3,7 +3,7 @@
 use raftdeck_control::commands::Preview;
 use raftdeck_shared::plain::plain;
 
-use super::canvas::{Canvas, Line, Span};
+use super::widgets::canvas::{Canvas, Line, Span};
 use crate::{
     model::{Button, Confirm, Hit, Model},
     style::{text::fold, theme::Tone},

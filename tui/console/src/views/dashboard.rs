@@ -1,120 +1,120 @@
 //! The overview. It answers, in this order: is anything wrong, who leads, do the logs agree, is work flowing?
 //!
-//! The places of its panes follow from the size of the screen and of the cluster, and from the focus. No fault moves one.
+//! The nodes and the queues get their rows first. If the queues leave enough room, the picture stands beside them.
 
 use ratatui::layout::{Constraint::Length, Layout, Rect};
 
 use super::{
-    FILL, WIDTH_LARGE,
-    canvas::Canvas,
-    groups,
-    panes::{Panes, Spare, Stack},
+    FILL,
+    panes::{Panes, Spare},
     picture::Picture,
-    problems, queues, work,
+    problems, queues, rows,
+    widgets::canvas::Canvas,
+    work,
 };
-use crate::model::view::Pane;
+use crate::{model::view::Pane, world::queues::Queue};
 
-/// From this height on, the problems have a third row.
+/// The upper and the lower border of a panel.
+const BORDERS: usize = 2;
+
+/// From this height on, the problems and the graph have more rows.
 const HEIGHT_TALL: usize = 34;
 
-/// The width of the column that a large screen has for the picture and the events, and the rows of that picture.
-const SIDE_WIDTH: u16 = 72;
-const PICTURE_ROWS: usize = 19;
+/// The smallest picture that is worth showing, and the least width of the panels beside it.
+const PICTURE_WIDTH_MIN: u16 = 56;
+const PICTURE_HEIGHT_MIN: usize = 22;
+const TABLES_WIDTH_MIN: u16 = 60;
 
-/// A cluster with at most this many queues leaves the room of further ones to the graph.
-const FEW_QUEUES: usize = 7;
+/// The table of groups takes the place of the picture if it gets this width.
+const GROUPS_WIDTH_MIN: u16 = 72;
 
-/// From this width on, the events are beside the queues, and the graph has the whole width.
-const WIDTH_WIDE: u16 = 116;
+const EVENTS_HEIGHT_MIN: usize = 5;
 
-/// The rows of each pane, with its upper border.
-#[derive(Debug, Default)]
-struct Heights {
-    nodes: usize,
-    queues: usize,
-    graph: usize,
-}
+/// The heights of the graph: the least on a low screen and on a tall one, and the greatest.
+const GRAPH_HEIGHT_LOW: usize = 5;
+const GRAPH_HEIGHT_TALL: usize = 7;
+const GRAPH_HEIGHT_MAX: usize = 19;
 
 pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
-    let problem_rows = if canvas.height() >= HEIGHT_TALL { 3 } else { 2 };
-    if let Some(findings) = panes.findings {
-        problems::draw(panes.model, findings, canvas.part(Rect { height: problem_rows, ..canvas.area }));
-    }
-    let is_large = canvas.area.width >= WIDTH_LARGE && canvas.height() >= HEIGHT_TALL;
-    let mut canvas = canvas.below(problem_rows.into());
-    if !is_large {
-        return draw_main(panes, &[], canvas);
-    }
-    let [main, side] = Layout::horizontal([FILL, Length(SIDE_WIDTH)]).areas(canvas.area);
-    let beside = draw_side(panes, canvas.part(side));
-    draw_main(panes, &beside, canvas.part(main));
-}
-
-/// Draws the groups or the picture above the events. Returns the panes that it has drawn.
-fn draw_side(panes: Panes<'_>, canvas: Canvas<'_>) -> Vec<Pane> {
     let Panes { model, overview, .. } = panes;
-    let picture = Rect { height: PICTURE_ROWS as u16 + 1, ..canvas.area };
-    let upper = if model.shown().has_groups() {
-        Some((Pane::Groups, groups::height(model, canvas.height())))
-    } else {
-        Picture::new(model, overview, picture).map(|_| (Pane::Links, PICTURE_ROWS))
-    };
-    let event_rows = canvas.height() - 1 - upper.map_or(0, |(_, rows)| rows);
-    let mut stack = Stack::new(canvas);
-    let mut drawn = Vec::new();
-    for (pane, rows) in upper.into_iter().chain([(Pane::Events, event_rows)]) {
-        stack.push(rows, |canvas| panes.draw(pane, canvas));
-        drawn.push(pane);
-    }
-    drawn
-}
-
-fn draw_main(panes: Panes<'_>, beside: &[Pane], canvas: Canvas<'_>) {
-    let model = panes.model;
     let findings = panes.findings.unwrap_or_default();
-    let queues = model.shown().worst_queues_first(findings);
-    let width = canvas.area.width;
-    let heights = heights(panes, canvas.height());
-    let mut stack = Stack::new(canvas);
-    stack.push(heights.nodes, |canvas| panes.draw(Pane::Nodes, canvas));
+    let is_tall = canvas.height() >= HEIGHT_TALL;
+    let banner = Rect { height: if is_tall { 5 } else { 2 }, ..canvas.area };
+    let problem_rows = problems::draw(model, overview, findings, canvas.part(banner));
+    let mut canvas = canvas.below(problem_rows);
 
-    // Any other pane takes all the room below the nodes while it has the focus.
-    if model.focus != Pane::Nodes && !beside.contains(&model.focus) {
-        return stack.push(heights.queues + heights.graph, |canvas| panes.draw(model.focus, canvas));
-    }
-    let draw_queues = |canvas: Canvas<'_>| queues::draw(model, &queues, canvas);
-    let draw_graph = |canvas: Canvas<'_>| work::draw(model, &queues, canvas);
-    if beside.contains(&Pane::Events) {
-        stack.push(heights.queues, draw_queues);
-        stack.push(heights.graph, draw_graph);
-    } else if width >= WIDTH_WIDE {
-        stack.push_pair(heights.queues, width * 2 / 3, draw_queues, |canvas| panes.draw(Pane::Events, canvas));
-        stack.push(heights.graph, draw_graph);
-    } else {
-        stack.push(heights.queues, draw_queues);
-        stack.push_pair(heights.graph, width * 11 / 20, draw_graph, |canvas| panes.draw(Pane::Events, canvas));
+    let queues = model.shown().worst_queues_first(findings);
+    match side_pane(panes, queues.len(), canvas.area) {
+        Some((pane, area)) if [Pane::Nodes, pane].contains(&model.focus) => {
+            panes.draw(pane, canvas.part(area));
+            draw_beside(panes, &queues, area, canvas);
+        }
+        _ => draw_stacked(panes, &queues, if is_tall { GRAPH_HEIGHT_TALL } else { GRAPH_HEIGHT_LOW }, canvas),
     }
 }
 
-/// Hands out the rows in rounds, so that each pane has its essentials before another gets more.
-fn heights(panes: Panes<'_>, all: usize) -> Heights {
-    let world = panes.model.shown();
-    let nodes = world.nodes.len().max(1) + 1;
-    let mut heights = Heights::default();
-    let mut spare = Spare(all.saturating_sub(1));
+fn nodes_height(panes: Panes<'_>) -> usize {
+    panes.model.shown().nodes.len().max(1) + BORDERS
+}
 
-    spare.grow(&mut heights.nodes, nodes.min(4));
-    spare.grow(&mut heights.queues, 3);
-    spare.grow(&mut heights.graph, 3);
+fn queues_height(queues: usize) -> usize {
+    queues.max(2) + BORDERS
+}
 
-    spare.grow(&mut heights.nodes, nodes.min(6));
-    spare.grow(&mut heights.queues, 6);
-    spare.grow(&mut heights.graph, 6);
+/// Returns the picture or the groups with their place, if all nodes and all queues fit beside them.
+fn side_pane(panes: Panes<'_>, queues: usize, area: Rect) -> Option<(Pane, Rect)> {
+    let all = usize::from(area.height);
+    let needed = (nodes_height(panes) + queues_height(queues) + EVENTS_HEIGHT_MIN).max(PICTURE_HEIGHT_MIN);
+    if area.width < TABLES_WIDTH_MIN + PICTURE_WIDTH_MIN || needed + GRAPH_HEIGHT_TALL > all {
+        return None;
+    }
+    let height = needed.max(all - (all * 41 / 100).min(GRAPH_HEIGHT_MAX)) as u16;
+    let width = (area.width * 49 / 100).min(area.width - TABLES_WIDTH_MIN);
+    let place = Rect { x: area.right() - width, width, height, ..area };
+    if panes.model.shown().has_groups() && width >= GROUPS_WIDTH_MIN {
+        return Some((Pane::Groups, place));
+    }
+    Picture::new(panes.model, panes.overview, place).map(|_| (Pane::Links, place))
+}
 
-    spare.grow(&mut heights.nodes, nodes.min(all * 3 / 10));
-    spare.grow(&mut heights.graph, all * 3 / 10);
-    let has_few_queues = world.known_queues.peak_count <= FEW_QUEUES;
-    spare.grow(&mut heights.queues, if has_few_queues { (FEW_QUEUES + 1).max(all * 2 / 5) } else { all });
-    heights.graph += spare.0;
-    heights
+fn draw_beside(panes: Panes<'_>, queues: &[Queue<'_>], side: Rect, mut canvas: Canvas<'_>) {
+    let left = Rect { width: side.x - canvas.area.x, height: side.height, ..canvas.area };
+    let heights = [Length(nodes_height(panes) as u16), Length(queues_height(queues.len()) as u16), FILL];
+    let [nodes, queues_area, events] = rows(left, heights);
+    panes.draw(Pane::Nodes, canvas.part(nodes));
+    queues::draw(panes.model, queues, canvas.part(queues_area));
+    panes.draw(Pane::Events, canvas.part(events));
+    work::draw(panes.model, queues, canvas.below(side.height.into()));
+}
+
+/// Hands out the rows in rounds, so that each panel has its essentials before another gets more.
+fn draw_stacked(panes: Panes<'_>, queues: &[Queue<'_>], graph_height_min: usize, mut canvas: Canvas<'_>) {
+    let all = canvas.height();
+    let all_nodes = nodes_height(panes);
+    let [mut nodes, mut middle, mut graph] = [0; 3];
+    let mut spare = Spare(all);
+    spare.grow(&mut nodes, all_nodes.min(3 + BORDERS));
+    spare.grow(&mut middle, 2 + BORDERS);
+    spare.grow_fully(&mut graph, 2 + BORDERS);
+    spare.grow(&mut nodes, all_nodes.min(5 + BORDERS));
+    spare.grow(&mut middle, 5 + BORDERS);
+    spare.grow_fully(&mut graph, graph_height_min);
+    spare.grow(&mut nodes, all_nodes.min(all * 3 / 10));
+    spare.grow(&mut middle, queues_height(queues.len()));
+    spare.grow(&mut nodes, all_nodes.min(all / 2));
+    if graph > 0 {
+        spare.grow(&mut graph, (all * 41 / 100).min(GRAPH_HEIGHT_MAX));
+    }
+
+    let [nodes, middle, graph] = rows(canvas.area, [Length(nodes as u16), FILL, Length(graph as u16)]);
+    panes.draw(Pane::Nodes, canvas.part(nodes));
+    // Any other pane takes all the room below the nodes while it has the focus.
+    if panes.model.focus != Pane::Nodes {
+        return panes.draw(panes.model.focus, canvas.below(nodes.height.into()));
+    }
+    let events_width = if middle.width >= 100 { (middle.width / 3).max(35) } else { middle.width * 2 / 5 };
+    let [left, right] = Layout::horizontal([FILL, Length(events_width)]).areas(middle);
+    queues::draw(panes.model, queues, canvas.part(left));
+    panes.draw(Pane::Events, canvas.part(right));
+    work::draw(panes.model, queues, canvas.part(graph));
 }

@@ -2,7 +2,10 @@
 
 use ratatui::layout::{Constraint, Layout, Rect};
 
-use super::canvas::Canvas;
+use super::widgets::{
+    canvas::Canvas,
+    graph::{self, Growth},
+};
 use crate::{
     model::Model,
     style::{
@@ -26,24 +29,21 @@ struct Graph {
     /// The top of the scale is a round multiple of this.
     unit: u64,
     label: fn(u64) -> String,
+    tone: Tone,
 }
 
 const GRAPHS: [Graph; 4] = [
-    Graph { title: "Waiting jobs", metric: Metric::Depth, unit: 10, label: count },
-    Graph { title: "Finished jobs/s", metric: Metric::FinishedPerMinute, unit: 60, label: |value| count(value / 60) },
-    Graph { title: "Discarded/min", metric: Metric::DiscardedPerMinute, unit: 5, label: count },
-    Graph { title: "Commit p99", metric: Metric::CommitP99Us, unit: 1000, label: span_us },
+    Graph { title: "Waiting jobs", metric: Metric::Depth, unit: 10, label: count, tone: Tone::Focus },
+    Graph {
+        title: "Finished jobs/s",
+        metric: Metric::FinishedPerMinute,
+        unit: 60,
+        label: |value| count(value / 60),
+        tone: Tone::Good,
+    },
+    Graph { title: "Discarded/min", metric: Metric::DiscardedPerMinute, unit: 5, label: count, tone: Tone::Warn },
+    Graph { title: "Commit p99", metric: Metric::CommitP99Us, unit: 1000, label: span_us, tone: Tone::Dim },
 ];
-
-/// Returns the rows of a bar chart, the upper one first.
-fn bars(model: &Model, values: &[Option<u64>], top: u64, rows: usize) -> Vec<String> {
-    // Zero is the lowest line, so that it differs from both a small value and none.
-    let eighths = |value: u64| 1 + (u128::from(value) * (8 * rows as u128 - 1)).div_ceil(top.into()) as usize;
-    let cell = |value: Option<u64>, row: usize| {
-        value.map_or(0, eighths).checked_sub(8 * row + 1).map_or(" ", |rise| model.skin.glyphs.rises[rise.min(7)])
-    };
-    (0..rows).rev().map(|row| values.iter().map(|value| cell(*value, row)).collect()).collect()
-}
 
 /// Draws the large graphs side by side, and returns the rows that they take.
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
@@ -64,28 +64,26 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let shown = (canvas.width() / WIDTH_MIN).clamp(1, graphs.len());
     let parts = Layout::horizontal(vec![Constraint::Fill(1); shown]).split(area);
     for (graph, part) in graphs.into_iter().zip(parts.iter()) {
-        draw_one(model, graph, rows, canvas.part(*part).with_frames(Tone::Dim, Tone::Title));
+        draw_one(model, graph, rows, canvas.part(*part));
     }
     area.height.into()
 }
 
 fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
-    let skin = &model.skin;
     let key = model.keys.label("range");
     let hint = if key.is_empty() { String::new() } else { format!(" ({key})") };
     let mut canvas = canvas.frame(graph.title, Tone::Dim, &format!("last {}{hint}", model.range.name));
     let cells = canvas.width().saturating_sub(LABEL + 1);
     let values = model.shown().series(graph.metric, model.range.ms, cells);
-    let top = round_up(values.iter().flatten().copied().max().unwrap_or_default(), graph.unit);
-    for (row, bars) in bars(model, &values, top, rows).into_iter().enumerate() {
-        let label = match row {
-            0 => (graph.label)(top),
-            _ if row == rows - 1 => "0".to_owned(),
-            _ => String::new(),
-        };
-        let axis = skin.span(Tone::Dim, skin.glyphs.bar);
-        canvas.line(row, vec![skin.span(Tone::Plain, format!("{label:>LABEL$}")), axis, skin.span(Tone::Focus, bars)]);
+    let values = Vec::from_iter(values.into_iter().map(|value| value.map(|value| value as f64)));
+    let top = round_up(graph::ceiling(values.iter().flatten().copied()) as u64, graph.unit);
+    for (row, label) in [(rows - 1, "0".to_owned()), (0, (graph.label)(top))] {
+        canvas.text(row, Tone::Dim, &format!("{label:>LABEL$}"));
     }
+    // Zero is the lowest line, so that it differs from no value at all.
+    let values = values.into_iter().map(|value| value.map(|value| value.max(f64::MIN_POSITIVE)));
+    let plot = Rect { x: canvas.area.x + LABEL as u16 + 1, height: rows as u16, ..canvas.area };
+    graph::draw_area(values, top as f64, graph.tone, Growth::Up, canvas.part(plot));
     time_axis(model, cells, canvas.below(rows));
 }
 
@@ -100,7 +98,7 @@ fn time_axis(model: &Model, cells: usize, mut canvas: Canvas<'_>) {
             time.truncate("HH:MM".len());
         }
         let column = (LABEL + 1 + cells * tick / ticks).saturating_sub(time.len() / 2);
-        canvas.text_at(column.min(canvas.width().saturating_sub(time.len())), 0, Tone::Plain, &time);
+        canvas.text_at(column.min(canvas.width().saturating_sub(time.len())), 0, Tone::Dim, &time);
     }
 }
 

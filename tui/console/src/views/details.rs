@@ -1,13 +1,13 @@
-//! The object under the cursor, beside or below its list. What the columns do not show comes first.
+//! The object under the cursor, beside or below its list. It has only what its row does not show in full.
 
 use raftdeck_types::ordered::Order as _;
 
-use super::canvas::{Canvas, Line};
+use super::widgets::canvas::{Canvas, Line};
 use crate::{
     lists::{declaration::List, row::Row},
     model::{Model, listing::Part},
     style::{
-        text::{fit, fold, width},
+        text::{clean, fit, fold, width},
         theme::Tone,
     },
 };
@@ -28,40 +28,62 @@ struct Field {
     shown: usize,
 }
 
-pub(super) fn draw(model: &Model, list: &List, listed: &Row, canvas: Canvas<'_>) {
-    let skin = &model.skin;
-    let read = model.answer(list, Part::Details).and_then(|(table, _)| table.rows.first());
-    let error = model.listing(list).feeds.get(&Part::Details).and_then(|feed| feed.error.clone());
-    let (tone, state) = match error {
-        Some(why) if model.is_live() => (Tone::Warn, why),
-        _ => (Tone::Dim, format!("{} opens the page", model.keys.label("details"))),
-    };
-    let mut canvas = canvas.with_frames(Tone::Dim, Tone::Title);
-    let mut canvas = canvas.frame("Details", tone, &state);
-    let row = read.unwrap_or(listed);
-    let label_cells = row.fields.iter().map(|(label, ..)| width(label) + 2).fold(LABEL_CELLS_MIN, usize::max);
-    let room = canvas.width().saturating_sub(label_cells);
-    let mut fields = fields(model, list, row, room, canvas.height());
-    let leading = fields.partition_point(|field| field.is_leading);
-    let left = share(&mut fields[..leading], canvas.height());
-    share(&mut fields[leading..], left);
-    let mut lines = Vec::new();
-    for field in &fields {
-        for at in 0..field.shown {
-            let label = if at == 0 { format!(" {}", field.label) } else { String::new() };
-            let mut text = field.lines[at].clone();
-            if at + 1 == field.shown && field.shown < field.lines.len() {
-                // The last row takes what fits of the rest, because indented JSON begins with a lone bracket.
-                text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
-                text = fit(&text, room.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
-            }
-            lines.push(Line::from(vec![
-                skin.span(Tone::Title, fit(&label, label_cells, false)),
-                skin.span(field.tone, text),
-            ]));
-        }
+pub(super) struct Details<'a> {
+    model: &'a Model,
+    pub(super) list: &'static List,
+    title: String,
+    row: Row,
+}
+
+impl<'a> Details<'a> {
+    /// `in_row` names the fields that the list shows in full. Returns `None` if there will never be more to say.
+    pub(super) fn new(model: &'a Model, list: &'static List, listed: Row, in_row: Vec<&str>) -> Option<Details<'a>> {
+        // While the cursor follows the newest row, it may move faster than details arrive. Then the last ones stay, with their id.
+        let listing = model.listing(list);
+        let last_answer = listing.feeds.get(&Part::Details).and_then(|feed| feed.answer.as_ref());
+        let last_read = last_answer.filter(|_| listing.cursor.is_none() && model.is_live()).map(|(_, table, _)| table);
+        let read = model.answer(list, Part::Details).map(|(table, _)| table).or(last_read);
+        let mut row = read.and_then(|table| table.rows.first()).unwrap_or(&listed).clone();
+        let title = if row.id == listed.id { "Details".to_owned() } else { format!("Details of {}", clean(&row.id)) };
+        // A leading field, such as an error, may have more lines than its cell shows.
+        row.fields.retain(|(label, ..)| list.details.contains(label) || !in_row.contains(label));
+        (!row.fields.is_empty() || list.read_details.is_some()).then_some(Details { model, list, title, row })
     }
-    canvas.lines(lines);
+
+    pub(super) fn draw(&self, mut canvas: Canvas<'_>) {
+        let Details { model, list, row, .. } = self;
+        let skin = &model.skin;
+        let error = model.listing(list).feeds.get(&Part::Details).and_then(|feed| feed.error.clone());
+        let (tone, state) = match error {
+            Some(why) if model.is_live() => (Tone::Warn, why),
+            _ => (Tone::Dim, format!("{} all fields", model.keys.label("details"))),
+        };
+        let mut canvas = canvas.frame(&self.title, tone, &state);
+        let label_cells = row.fields.iter().map(|(label, ..)| width(label) + 2).fold(LABEL_CELLS_MIN, usize::max);
+        let room = canvas.width().saturating_sub(label_cells);
+        let mut fields = fields(model, list, row, room, canvas.height());
+        let leading = fields.partition_point(|field| field.is_leading);
+        let left = share(&mut fields[..leading], canvas.height());
+        share(&mut fields[leading..], left);
+        let mut lines = Vec::new();
+        for field in &fields {
+            for at in 0..field.shown {
+                let label = if at == 0 { format!(" {}", field.label) } else { String::new() };
+                let mut text = field.lines[at].clone();
+                if at + 1 == field.shown && field.shown < field.lines.len() {
+                    // The last row takes what fits of the rest, because indented JSON begins with a lone bracket.
+                    text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
+                    text = fit(&text, room.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
+                }
+                let label = skin.span(Tone::Dim, fit(&label, label_cells, false));
+                lines.push(Line::from(vec![label, skin.span(field.tone, text)]));
+            }
+        }
+        if lines.is_empty() {
+            canvas.text(0, Tone::Dim, if model.is_live() { " loading" } else { " only a running cluster has more" });
+        }
+        canvas.lines(lines);
+    }
 }
 
 fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> Vec<Field> {
@@ -71,10 +93,7 @@ fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> 
         let lines = whole.iter().flat_map(|line| fold(line, room)).take(2 * height).map(str::to_owned).collect();
         fields.push(Field { label, tone: *tone, lines, is_leading: list.details.contains(label), shown: 0 });
     }
-    fields.order_by_key(|field| {
-        let place = list.details.iter().position(|label| *label == field.label);
-        (place.unwrap_or(usize::MAX), list.columns.iter().any(|(label, _)| *label == field.label))
-    });
+    fields.order_by_key(|field| list.details.iter().position(|label| *label == field.label).unwrap_or(usize::MAX));
     fields
 }
 

@@ -2,13 +2,13 @@
 //! to the new leader's first commit.
 
 use raftdeck_control::text::span_ms;
-use raftdeck_shared::wire::{Role, observation::What};
+use raftdeck_shared::wire::{Role, VoteRefusal, observation::What};
 use raftdeck_types::ordered::Order as _;
 
 use super::{
-    canvas::{Canvas, Line, Span, labelled},
     chart::Chart,
     in_group, votes,
+    widgets::canvas::{Canvas, Line, Span, labelled},
 };
 use crate::{
     model::{Model, view::View},
@@ -17,10 +17,10 @@ use crate::{
 };
 
 /// Cells of the first column of the table, and of the column of a voter.
-const WIDTHS: (usize, usize) = (11, 5);
+const WIDTHS: (usize, usize) = (11, 6);
 
 /// Cells behind the columns of the voters.
-const RESULT: usize = 20;
+const RESULT: usize = 28;
 
 /// The least height of the chart, its head included.
 const CHART_MIN: usize = 4;
@@ -31,7 +31,6 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let at = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
     let state = match elections.len() {
         0 | 1 => String::new(),
-        n if model.view != View::Election => format!("the newest of {n} (3 shows all)"),
         n => format!("{} of {n} (up, down)", at + 1),
     };
     let mut canvas = canvas.frame(&in_group(model, "Election"), Tone::Dim, &state);
@@ -107,7 +106,7 @@ fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a No
 fn table(model: &Model, overview: &Overview, election: &Election, width: usize) -> Vec<Line<'static>> {
     let (world, skin) = (model.shown(), &model.skin);
     let voters = voters(model, election, width);
-    let head = fit(" candidate", WIDTHS.0, false) + &votes::head(&voters, WIDTHS.1) + "   votes  its log";
+    let head = fit(" candidate", WIDTHS.0, false) + &votes::head(&voters, WIDTHS.1) + "   votes  its log ends at";
     let mut lines: Vec<Line<'_>> = vec![skin.span(Tone::Dim, head).into()];
     for candidate in election.candidates.keys() {
         let mut row = votes::row(model, (election, *candidate), &voters, WIDTHS);
@@ -116,8 +115,17 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
         let tone = if share.is_majority() { Tone::Good } else { Tone::Plain };
         row.push(skin.span(tone, format!("{:>8}", format!("{} of {}", share.have, share.of))));
         let log = world.leadership.logs.get(&(election.term, *candidate));
-        row.push(Span::raw(log.map_or(String::new(), |(term, last)| format!("  {last}/{term}"))));
+        row.push(Span::raw(log.map_or(String::new(), |(term, last)| format!("  entry {last} of {term}"))));
         lines.push(row.into());
+    }
+    let is_late = |voter: &&Node| {
+        election.won.zip(voter.id).is_some_and(|((winner, _), id)| {
+            election.is_late(winner, id)
+                && election.answer(winner, id).is_some_and(|vote| vote.refusal() == VoteRefusal::None)
+        })
+    };
+    if voters.iter().any(is_late) {
+        lines.push(skin.span(Tone::Dim, " (yes): granted after the win").into());
     }
     let hidden = world.nodes.iter().filter(|node| takes_part(model, election, node)).count() - voters.len();
     if hidden > 0 {

@@ -3,13 +3,16 @@
 use raftdeck_shared::wire::Role;
 
 use super::{
-    canvas::{Canvas, Line, Span, labelled},
     in_group,
+    widgets::{
+        canvas::{Canvas, Line, Span, labelled},
+        phrase::sentence,
+    },
 };
 use crate::{
     model::{Model, Source, bindings::Action, view::Pane},
     style::{
-        text::{count, fit, wrap},
+        text::{count, fit, shorten},
         theme::Tone,
     },
     world::{
@@ -38,10 +41,10 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let events = if is_brief { world.notable_events() } else { world.wanted(model.every, model.filter()) };
     let end = shown(&events, model.reading, |event| event.stamp);
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
-    let form = if model.every { "all events" } else { "key events" };
+    let form = if model.every { "all events" } else { "main events" };
     let (tone, state) = match model.reading {
         None if is_brief => (Tone::Dim, String::new()),
-        None => (Tone::Dim, format!("{filter}{form}, follow {}", skin.glyphs.live)),
+        None => (Tone::Dim, format!("{filter}{form}")),
         Some(_) => (Tone::You, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
     };
     let has_checks = !is_brief && (canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty());
@@ -71,7 +74,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         return draw_brief(model, &events, canvas);
     }
     let lines_of = |event: &Event| {
-        let stamp = skin.span(Tone::Dim, format!("{:<12} ", time_of(model, event.stamp.at_ms)));
+        let stamp = skin.span(Tone::Dim, format!(" {:<12} ", time_of(model, event.stamp.at_ms)));
         labelled(stamp, &skin.span(event.tone, &event.text), width)
     };
     // The last election keeps the first row, however much follows it.
@@ -93,32 +96,20 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     canvas.below(rows).lines(checks);
 }
 
-/// Draws the newest events. Only recent ones have a colour.
+/// Draws the newest events, one line each. Only a recent warning has a colour.
 fn draw_brief(model: &Model, events: &[Event], mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let now_ms = model.shown().now.unix_ms;
-    let mut lines = Vec::new();
-    for event in events.iter().rev() {
-        let room = canvas.height() - lines.len();
-        if room == 0 {
-            break;
-        }
+    let newest = &events[events.len().saturating_sub(canvas.height())..];
+    for (row, event) in newest.iter().enumerate() {
         let at_ms = event.stamp.at_ms;
-        let time = skin.span(Tone::Dim, format!(" {} ", skin.zone.brief(at_ms, now_ms)));
-        let is_news = now_ms.saturating_sub(at_ms) < NEWS_MS && event.tone != Tone::Good;
-        let tone = if is_news { event.tone } else { Tone::Plain };
+        let mut line = Line::from(skin.span(Tone::Dim, format!(" {} ", skin.zone.brief(at_ms, now_ms))));
+        let is_news = now_ms.saturating_sub(at_ms) < NEWS_MS && matches!(event.tone, Tone::Warn | Tone::Bad);
         let text = event.text.strip_prefix("console: ").unwrap_or(&event.text);
-        // A long event must not push out all others.
-        let cells = canvas.width().saturating_sub(time.width() + 1);
-        let mut parts = wrap(text, cells);
-        let rest = parts.split_off(parts.len().min(room).min((canvas.height() / 3).max(2)) - 1).join(" ");
-        parts.push(fit(&rest, cells, false));
-        for (at, part) in parts.into_iter().enumerate().rev() {
-            let label = if at == 0 { time.clone() } else { Span::raw(" ".repeat(time.width())) };
-            lines.push(Line::from(vec![label, skin.span(tone, part)]));
-        }
+        let text = shorten(text, canvas.width().saturating_sub(line.width() + 1));
+        line.extend(sentence(skin, if is_news { event.tone } else { Tone::Plain }, &text).spans);
+        canvas.line(row, line);
     }
-    canvas.lines(lines.into_iter().rev());
 }
 
 /// The journals reach back several days, so an old event needs its date.

@@ -1,14 +1,17 @@
 //! The last line, with the keys that work here, and the message of the console.
 
 use super::{
-    canvas::{Canvas, Line, Span, edited},
     main_keys,
+    widgets::{
+        canvas::{Canvas, Line, edited},
+        phrase::key_hint,
+    },
 };
 use crate::{
     model::{Dialog, Hit, Model, bindings::When, keymap::Key, view::View},
     style::{
         text::{fit, fold, width},
-        theme::Tone,
+        theme::{Surface, Tone},
     },
     world::filter::Filter,
 };
@@ -35,12 +38,13 @@ pub(super) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
     let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
     for (at, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
-        canvas.text_at(1, first + at, tone, &format!(" {} ", fit(row.trim_end(), cells, false)));
+        let text = model.skin.span(tone, format!(" {} ", fit(row.trim_end(), cells, false)));
+        canvas.overlay(1, first + at, text.patch_style(model.skin.surface(Surface::Card)).into());
     }
 }
 
-/// Draws the keys, or the filter that is being typed. If not all keys fit, the last three (command, help, quit) are kept,
-/// and in a list those that open and filter. Beside the keys of the clock, only help and quit are kept.
+/// Draws the keys, or the filter that is being typed. If not all keys fit, the last ones are left out, except for the one that runs a
+/// command, and in a list those that open and filter. Beside the keys of the clock, none is kept in this way.
 pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {
@@ -56,7 +60,8 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         return;
     }
     let place = model.place();
-    let mut keys = Vec::from_iter(main_keys::list(model).into_iter().filter_map(|key| Some((key.label, key.word?))));
+    let keys = main_keys::list(model).into_iter().filter(|key| !key.is_in_bar());
+    let mut keys = Vec::from_iter(keys.filter_map(|key| Some((key.label, key.word?))));
     let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
     let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
         _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),
@@ -69,18 +74,21 @@ pub(super) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let total =
         |keys: &[(String, &str)]| -> usize { keys.iter().map(|(label, word)| width(label) + word.len() + 3).sum() };
     let basic: &[&str] = if When::Lists.holds(place) { &["open", "filter"] } else { &[] };
-    let kept = if main_keys::has_clock(model) { 2 } else { 3 };
+    let kept = usize::from(!main_keys::has_clock(model));
     while total(&keys) > room + 1
         && let Some(last) = keys[..keys.len().saturating_sub(kept)].iter().rposition(|(_, word)| !basic.contains(word))
     {
         keys.remove(last);
     }
-    let mut line = Line::from(skin.span(Tone::You, marked));
+    let gap = if total(&keys) + keys.len() <= room { "  " } else { " " };
+    let mut line = Line::from(skin.span(Tone::Focus, marked));
     for (label, word) in keys {
         if let Ok(key) = Key::parse(&label) {
             canvas.hit(0, line.width() + 1..line.width() + width(&label) + word.len() + 2, Hit::Key(key.event()));
         }
-        line.extend([Span::raw(" "), skin.span(Tone::Key, label), Span::raw(format!(" {word} "))]);
+        line.push_span(" ");
+        line.extend(key_hint(skin, &label, word).spans);
+        line.push_span(gap);
     }
     canvas.line(0, line);
 }

@@ -1,6 +1,6 @@
 //! A form: its fields, what is wrong with them, and the command line that it makes.
 
-use super::canvas::{Canvas, Line, Span, edited, labelled, window};
+use super::widgets::canvas::{Canvas, Line, Span, edited, labelled, window};
 use crate::{
     model::{Model, form::Form},
     style::{
@@ -41,7 +41,7 @@ pub(super) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
 fn field(model: &Model, form: &Form, at: usize, room: usize) -> Line<'static> {
     let skin = &model.skin;
     let (entry, is_current) = (&form.entries[at], at == form.at);
-    let label = skin.span(if is_current { Tone::Key } else { Tone::Dim }, format!("{:<LABEL$}", entry.label));
+    let label = skin.span(if is_current { Tone::Focus } else { Tone::Dim }, format!("{:<LABEL$}", entry.label));
     let [before, mut cursor, after] = edited(skin, &entry.text, room);
     if !is_current {
         cursor = Span::raw(cursor.content);

@@ -4,8 +4,8 @@ use raftdeck_control::cluster::groups::{Group, State};
 use raftdeck_control::read::groups::tone;
 
 use super::{
-    canvas::{Canvas, Line, Span},
     is_lit,
+    widgets::canvas::{Canvas, Line, Span},
 };
 use crate::{
     model::{Hit, Model, view::Pane},
@@ -21,9 +21,6 @@ const COMPACT_FROM: usize = 30;
 
 /// Rows of the compact form beside those of the nodes: the frame, and the two digits of a group.
 const COMPACT_ROWS: usize = 4;
-
-/// Rows of the table beside those of the groups: the frame, the titles, and two sums.
-const TABLE_ROWS: usize = 5;
 
 /// Cells of a row beside those of the nodes.
 const TABLE_CELLS: usize = 49;
@@ -44,16 +41,6 @@ pub(super) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'sta
     [vec![Span::raw(format!("{} groups: ", groups.len()))], states.collect::<Vec<_>>().join(&Span::raw(", "))]
         .concat()
         .into()
-}
-
-/// Returns the rows that the pane takes of a column, without its lower border.
-pub(super) fn height(model: &Model, column: usize) -> usize {
-    let world = model.shown();
-    let rows = match world.health().groups().len() {
-        COMPACT_FROM.. => world.nodes.len() + COMPACT_ROWS,
-        groups => groups + TABLE_ROWS,
-    };
-    (rows - 1).min(column * 3 / 5)
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
@@ -107,16 +94,12 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     let head = if has_columns {
         nodes.iter().map(name).collect()
     } else {
-        vec![skin.span(Tone::Title, fit(" replicas", room, false))]
+        vec![skin.span(Tone::Dim, fit(" replicas", room, false))]
     };
     canvas.line(
         0,
-        [
-            vec![skin.span(Tone::Title, " group")],
-            head,
-            vec![skin.span(Tone::Title, " term commit behind  jobs  state")],
-        ]
-        .concat(),
+        [vec![skin.span(Tone::Dim, " group")], head, vec![skin.span(Tone::Dim, " term commit behind  jobs  state")]]
+            .concat(),
     );
     // The worst groups stay in view, and so does the selected one.
     let mut shown: Vec<&Group> = groups.iter().take(canvas.height().saturating_sub(1)).collect();

@@ -1,220 +1,256 @@
-//! The header: the cluster, its user, its leader, the quorum, the jobs, and what time is shown. It has colour only for what is
-//! wrong. A narrow screen has fewer words, and parts that do not fit are left out by their weight.
+//! The header: the verdict, the leader, the quorum, and at the right the cluster's name and the time that is shown.
+//!
+//! Parts that do not fit are left out by their weight.
 
 use raftdeck_control::{
-    cluster::{
-        diagnosis::Finding,
-        quorum::{VoteCount, is_frozen},
-    },
+    cluster::{diagnosis::Finding, quorum::VoteCount},
+    read::users::role_list,
     text::{span_ms, values},
 };
-use raftdeck_shared::wire::ClusterClock;
-use raftdeck_types::JobState;
+use raftdeck_shared::wire::{ClusterClock, Role};
 
 use super::{
-    canvas::{Canvas, Line, Span},
-    groups,
+    groups, verdict,
+    widgets::canvas::{Canvas, Line, Span},
 };
 use crate::{
-    lists::problems,
-    model::{Model, Source, clock::Mode, section::Tab, view::View},
+    model::{Model, Source, clock::Mode},
     style::{
-        text::{count, fit, rate, span_us, width},
-        theme::Tone,
+        text::{count, fit, span_us, width},
+        theme::{Surface, Tone},
     },
     world::{node::Node, overview::Overview, queues::waiting},
 };
 
 const NAME_CELLS_MAX: usize = 16;
+const CLUSTER_CELLS_MAX: usize = 24;
 
-/// The least widths at which the header has the time of day, and all its words.
-const WIDTH_WITH_TIME: usize = 110;
-const WIDTH_WORDY: usize = 150;
+/// From this width on, the time has its zone, and the groups are counted in all their states.
+const WIDTH_WORDY: usize = 130;
 
-/// A part of a line. The part with the greatest weight is left out first, one of weight 0 never.
-type Part = (u8, Line<'static>);
-
-pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
-    let (mut end, time) = state(model);
-    let bar = model.skin.span(Tone::Dim, format!(" {} ", model.skin.glyphs.bar));
-    if canvas.width() >= WIDTH_WITH_TIME {
-        end.extend(time.spans);
-    }
-    // The wording follows from the width alone, so that it does not change with the numbers.
-    let mut parts = parts(model, overview, findings, canvas.width() < WIDTH_WORDY);
-    let room = canvas.width().saturating_sub(end.width() + 2) + bar.width();
-    while parts.iter().map(|(_, part)| part.width() + bar.width()).sum::<usize>() > room {
-        let heaviest = (0..parts.len()).max_by_key(|at| parts[*at].0).filter(|at| parts[*at].0 > 0);
-        let Some(heaviest) = heaviest else { break };
-        parts.remove(heaviest);
-    }
-    let line = Vec::from_iter(parts.into_iter().map(|(_, part)| part.spans)).join(&bar);
-    canvas.line(0, [vec![Span::raw(" ")], line].concat());
-    canvas.line(0, end.right_aligned());
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// At the left, after a dividing line.
+    Left,
+    /// Continues the part before it.
+    Attached,
+    Right,
 }
 
-fn parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, brief: bool) -> Vec<Part> {
-    let world = model.shown();
-    let part = |weight, tone, text: String| (weight, Line::from(model.skin.span(tone, text)));
-    let title = match (&model.context, world.cluster_id.as_str()) {
-        (Some(context), _) => context.clone(),
-        (_, "") => "raftdeck".to_owned(),
-        (_, id) if brief || id.starts_with("raftdeck") => id.to_owned(),
-        (_, id) => format!("raftdeck {id}"),
+/// The part with the greatest weight is left out first. A part of weight 0 always stays.
+struct Part {
+    place: Place,
+    weight: u8,
+    line: Line<'static>,
+}
+
+fn part(place: Place, weight: u8, line: impl Into<Line<'static>>) -> Part {
+    Part { place, weight, line: line.into() }
+}
+
+pub(super) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
+    let is_wordy = canvas.width() >= WIDTH_WORDY;
+    let verdict = verdict::chip(model, overview, findings);
+    let mut parts = cluster_parts(model, overview, findings, is_wordy);
+    parts.extend(identity_parts(model));
+    parts.extend(time_parts(model, overview, is_wordy));
+    let (left, right) = loop {
+        let (left, right) = joined(model, &verdict, &parts);
+        let heaviest = (0..parts.len()).max_by_key(|at| parts[*at].weight).filter(|at| parts[*at].weight > 0);
+        match heaviest {
+            Some(heaviest) if left.width() + right.width() > canvas.width() => drop(parts.remove(heaviest)),
+            _ => break (left, right),
+        }
     };
-    let mut parts = vec![part(0, Tone::Title, fit(&title, width(&title).min(if brief { 20 } else { 40 }), false))];
-    parts.extend(model.user.as_ref().map(|(user, roles)| {
-        part(2, Tone::Plain, format!("{user} ({})", raftdeck_control::read::users::role_list(roles)))
-    }));
-    parts.extend(model.read_only.then(|| part(2, Tone::Plain, "read-only".into())));
-    if let Some(why) = world.refusal() {
-        parts.push(part(1, Tone::Bad, why.to_owned()));
-        return parts;
+    canvas.fill(model.skin.surface(Surface::Bar));
+    canvas.line(0, left);
+    canvas.overlay_right(0, 0, right);
+}
+
+fn joined(model: &Model, verdict: &Span<'static>, parts: &[Part]) -> (Line<'static>, Line<'static>) {
+    let mut left = Line::from(verdict.clone());
+    let mut right = Line::default();
+    for part in parts {
+        match part.place {
+            Place::Left if left.spans.len() == 1 => left.push_span("  "),
+            Place::Left => left.push_span(Span::styled(format!(" {} ", model.skin.glyphs.bar), model.skin.frame())),
+            Place::Attached => {}
+            Place::Right => right.push_span(" "),
+        }
+        let line = if part.place == Place::Right { &mut right } else { &mut left };
+        line.extend(part.line.spans.iter().cloned());
     }
-    if world.nodes.iter().all(|n| n.last_status().is_none()) {
-        let first = world.nodes.first().map_or("a node", |n| &n.api);
+    (left, right)
+}
+
+fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, is_wordy: bool) -> Vec<Part> {
+    let (world, skin) = (model.shown(), &model.skin);
+    if let Some(why) = world.refusal() {
+        return vec![part(Place::Left, 1, skin.span(Tone::Bad, why.to_owned()))];
+    }
+    if world.nodes.iter().all(|node| node.last_status().is_none()) {
+        let first = world.nodes.first().map_or("a node", |node| &node.api);
         let others = match world.nodes.len() {
             0 | 1 => String::new(),
-            n => format!(" and {} more", n - 1),
+            all => format!(" and {} more", all - 1),
         };
-        parts.push(part(1, Tone::Warn, format!("waiting for {first}{others}")));
-        return parts;
+        return vec![part(Place::Left, 1, skin.span(Tone::Warn, format!("waiting for {first}{others}")))];
     }
-    if model.tab() == Tab::Picture && model.context.is_none() {
-        parts[0].0 = 3;
-    }
-    // The overview and the stage name their problems themselves.
-    match findings.filter(|_| model.view != View::Cluster || model.zoom) {
-        None => {}
-        Some([]) => parts.push(part(3, Tone::Plain, "no problems".into())),
-        Some(all) => parts.push(part(1, problems::tone(&all[0]), values::count(all.len(), "problem"))),
-    }
-    let leader = overview.leader.and_then(|slot| world.node(slot));
-    let VoteCount { have, of } = overview.votes;
-    let (mut leads, more) = match leader {
-        Some(node) => {
-            let reaches = if brief { String::new() } else { format!(" reaches {have} of {of}") };
-            (
-                part(
-                    1,
-                    Tone::Plain,
-                    format!("leader {} {}", world.short_name(&node.name, NAME_CELLS_MAX), overview.term),
-                ),
-                reaches,
-            )
-        }
-        // On the stage, a first election is how things begin.
-        None if overview.term.0 == 0 && model.is_stage() => {
-            (part(1, Tone::Plain, "no leader yet".into()), String::new())
-        }
-        None => {
-            let lost = world.leadership.lost.map(|lost| span_ms(world.age_ms(lost.unix_ms)));
-            let since = lost.map_or(String::new(), |since| format!(" for {since}"));
-            (part(1, Tone::Bad, format!("NO LEADER{since}")), format!(" {}", overview.term))
-        }
-    };
-    leads.1.push_span(more);
-    // A cluster of one or two nodes never has a vote to spare.
-    let no_spare = if have < of { Tone::Warn } else { Tone::Plain };
-    let quorum = match overview.network.has_quorum() {
-        true if overview.is_stalled => part(1, Tone::Bad, "NO COMMITS".into()),
-        // The other nodes only redirect to it, so clients may fail as this console does.
-        true if leader.is_some_and(|node| !node.live()) => part(1, Tone::Bad, "UNREACHABLE".into()),
-        true if !overview.network.has_spare_vote() && brief => part(2, no_spare, format!("{have}/{of} no spare")),
-        true if !overview.network.has_spare_vote() => part(2, no_spare, "quorum, no vote to spare".into()),
-        true if brief => part(2, Tone::Plain, format!("{have}/{of} quorum OK")),
-        true => part(2, Tone::Plain, "quorum OK".into()),
-        false => part(1, Tone::Bad, format!("quorum LOST ({have} of {of})")),
-    };
-    if overview.groups.is_empty() && overview.term.0 == 0 && !overview.network.has_quorum() {
-        // Before the first election, there was no quorum to lose.
-        parts.push(leads);
-    } else if overview.groups.is_empty() {
-        parts.extend([leads, quorum]);
+    let mut parts = Vec::new();
+    let mut leadership = leadership(model, overview);
+    if overview.groups.is_empty() {
+        parts.push(part(Place::Left, 1, leadership));
+        parts.extend(quorum(model, overview));
     } else {
-        // All that follows the name of the selected group is about it.
-        leads.1.spans.insert(0, Span::raw(format!("{}: ", world.group())));
-        parts.extend([(1, groups::summary(model, &overview.groups, brief)), (5, leads.1)]);
-        let mut leaders = overview.groups.iter().filter_map(|group| world.by_id(group.leader?));
-        parts.extend(leaders.any(|node| !node.live()).then(|| part(1, Tone::Bad, "leader UNREACHABLE".into())));
+        leadership.spans.insert(0, skin.span(Tone::Dim, format!("{}: ", world.group())));
+        parts.push(part(Place::Left, 1, groups::summary(model, &overview.groups, !is_wordy)));
+        parts.push(part(Place::Left, 4, leadership));
     }
-    let jobs = &overview.jobs;
-    parts.push(part(
-        if model.tab() == Tab::Picture { 0 } else { 3 },
-        Tone::Plain,
-        format!("{} waiting", count(waiting(jobs))),
-    ));
+    let figure = |before: &'static str, number: String, after: &'static str| {
+        vec![skin.span(Tone::Dim, before), Span::raw(number), skin.span(Tone::Dim, after)]
+    };
     if !overview.network.voters.outgoing.is_empty() {
-        parts.push(part(4, Tone::Warn, if brief { "members" } else { "members change" }.into()));
+        parts.push(part(Place::Left, 4, skin.span(Tone::Warn, "members change")));
     }
-    let (links, others) = world.faults();
-    let faults = [(links, format!("{} cut", values::count(links, "link"))), (others, values::count(others, "fault"))];
-    if !model.is_overview() {
-        parts.extend(faults.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| part(4, Tone::Warn, text)));
+    // The overview has its table of queues.
+    if !model.is_overview() && waiting(&overview.jobs) > 0 {
+        parts.push(part(Place::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
     }
-    parts.push(part(6, Tone::Plain, format!("{} running", count(jobs.count(JobState::Running)))));
-    if let Some(work) = world.work_per_s().filter(|_| !model.is_overview()) {
-        parts.push(part(6, Tone::Plain, format!("{} jobs/s", rate(work.completed))));
-    }
-    if let Some(latency) =
-        leader.and_then(|node| node.last_status()?.commit_latency).filter(|_| !world.is_slow_motion())
-    {
-        let (p50, p99) = (span_us(latency.p50_us), span_us(latency.p99_us));
-        let text = if brief { format!("commit p99 {p99}") } else { format!("commit p50 {p50} p99 {p99}") };
+    let latency = overview.leader.and_then(|slot| world.node(slot)?.last_status()?.commit_latency);
+    if let Some(latency) = latency.filter(|_| !world.is_slow_motion()) {
         // One slow commit is no trouble, unless there is a problem or a lesson points at it.
         let is_slow = latency.p99_us >= super::SLOW_US && findings.is_none_or(|all| !all.is_empty());
-        parts.push(if is_slow { part(4, Tone::Warn, text) } else { part(6, Tone::Plain, text) });
+        let p99 = span_us(latency.p99_us);
+        parts.push(if is_slow {
+            part(Place::Left, 4, skin.span(Tone::Warn, format!("commit p99 {p99}")))
+        } else {
+            part(Place::Left, 7, figure("commit p99 ", p99, ""))
+        });
     }
     parts
 }
 
-/// Returns whether the present is shown and how many nodes are live; and the time of day with its zone.
-fn state(model: &Model) -> (Line<'static>, Line<'static>) {
-    let world = model.shown();
-    let glyphs = &model.skin.glyphs;
-    let (tone, text, at) = if let Some(playback) = &model.playback {
+/// Says who leads, or else why nobody does.
+fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let term = |term: u64| skin.span(Tone::Term(term), format!("term {term}"));
+    if let Some(leader) = overview.leader.and_then(|slot| world.node(slot)) {
+        return Line::from(vec![
+            skin.span(Tone::Good, format!("{} ", skin.glyphs.leader)),
+            skin.span(Tone::Title, world.short_name(&leader.name, NAME_CELLS_MAX)),
+            Span::raw(" leads "),
+            term(overview.term.0),
+        ]);
+    }
+    let candidates = world.nodes.iter().filter_map(Node::live_status).filter(|status| status.role() == Role::Candidate);
+    let lost = world.leadership.lost.map(|lost| format!(" for {}", span_ms(world.age_ms(lost.unix_ms))));
+    match candidates.map(|status| status.term).max() {
+        Some(contested) => Line::from(vec![Span::raw("election for "), term(contested)]),
+        None if overview.term.0 == 0 => "no leader yet".into(),
+        None if world.live() == 0 => Line::from(vec![Span::raw("last seen in "), term(overview.term.0)]),
+        None if !overview.stale.is_empty() => "no leader with a majority".into(),
+        None => Line::from(vec![term(overview.term.0), Span::raw(format!(", no leader{}", lost.unwrap_or_default()))]),
+    }
+}
+
+/// Says how many nodes work together, and how many more may fail.
+fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
+    let skin = &model.skin;
+    let VoteCount { have, of } = overview.votes;
+    let needed = overview.votes.needed();
+    // Without any node, nothing is known about the quorum.
+    if model.shown().live() == 0 {
+        return Vec::new();
+    }
+    let (tone, margin) = if !overview.network.has_quorum() {
+        // Before the first election, there was no quorum to lose.
+        (if overview.term.0 == 0 { Tone::Plain } else { Tone::Bad }, format!(", needs {needed}"))
+    } else if overview.network.has_spare_vote() {
+        (Tone::Plain, format!(", can lose {}", have.saturating_sub(needed).max(1)))
+    } else {
+        // A cluster of one or two nodes never has a vote to spare.
+        (if have < of { Tone::Warn } else { Tone::Plain }, ", one more failure stops it".to_owned())
+    };
+    let (margin_tone, margin_weight) = if tone == Tone::Plain { (Tone::Dim, 5) } else { (tone, 3) };
+    vec![
+        part(Place::Left, 2, skin.span(tone, format!("{have} of {}", values::count(of, "node")))),
+        part(Place::Attached, margin_weight, skin.span(margin_tone, margin)),
+    ]
+}
+
+/// Names the cluster and the user. The name of a context always stays, because it may be all that tells production from a test.
+fn identity_parts(model: &Model) -> Vec<Part> {
+    let skin = &model.skin;
+    let name = |name: &str| format!(" {}", fit(name, width(name).min(CLUSTER_CELLS_MAX), false));
+    let mut parts = vec![match &model.context {
+        Some(context) => part(Place::Right, 0, skin.span(Tone::Title, name(context))),
+        // A cluster with users is more than a demonstration.
+        None if model.user.is_some() => part(Place::Right, 2, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
+        None => part(Place::Right, 6, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
+    }];
+    if let Some((user, roles)) = &model.user {
+        parts.push(part(Place::Right, 3, format!(" {user} ({})", role_list(roles))));
+    }
+    if model.read_only {
+        parts.push(part(Place::Right, 2, " read-only"));
+    }
+    if model.recording.is_some() {
+        parts.push(part(Place::Right, 0, skin.span(Tone::Bad, " REC")));
+    }
+    parts
+}
+
+/// Says whether the present is shown, and as of which time.
+fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let glyphs = &skin.glyphs;
+    let chip = |text: String| vec![part(Place::Right, 0, Span::styled(format!(" {text} "), skin.solid(Tone::Plain)))];
+    if let Some(playback) = &model.playback {
         let mark = if playback.playing || model.goal().is_some() { glyphs.right } else { glyphs.paused };
         let speed = match (playback.playing, playback.is_replaying()) {
             (true, true) => " slowly".to_owned(),
             (true, false) => format!(" {}", playback.speed()),
             (false, _) => String::new(),
         };
-        let text = match &model.source {
-            Source::Cluster => format!("{mark} PAST{speed} {}", model.skin.zone.stamp(playback.shown_ms())),
-            Source::Recording => format!("{mark} REPLAY{speed} {}", model.skin.zone.stamp(playback.shown_ms())),
+        return chip(match &model.source {
+            Source::Cluster => format!("{mark} PAST{speed} {}", skin.zone.stamp(playback.shown_ms())),
+            Source::Recording => format!("{mark} REPLAY{speed} {}", skin.zone.stamp(playback.shown_ms())),
             Source::Simulation(run) => {
                 let (seed, ms) = (run.of.seed, world.now.run_ms);
                 format!("{mark} SIM seed {seed}{speed} {}.{:03}s", ms / 1000, ms % 1000)
             }
-        };
-        (Tone::You, text, None)
-    } else {
-        // A node that left the cluster may still run, and a frozen one still answers the console.
-        let frozen = world.nodes.iter().filter_map(Node::live_status).filter(|status| is_frozen(status)).count();
-        let (live, all) = (world.live().min(world.members()).saturating_sub(frozen), world.members());
-        let speed = match model.clock.speed_percent {
-            percent if percent == ClusterClock::NORMAL_SPEED || model.clock.mode == Mode::Following => String::new(),
-            percent => format!(" {}x", f64::from(percent) / f64::from(ClusterClock::NORMAL_SPEED)),
-        };
-        let (tone, text) = match live {
-            0 if world.refusal().is_some() => (Tone::Bad, format!("{} access refused", glyphs.waiting)),
-            0 => (Tone::Bad, format!("{} no node answers", glyphs.waiting)),
-            _ if model.is_time_stopped() && world.is_clock_confirmed() => {
-                (Tone::You, format!("{} STOPPED{speed}", glyphs.paused))
-            }
-            _ if model.is_time_stopped() => (Tone::You, format!("{} stopping{speed}", glyphs.paused)),
-            _ if live == all => (Tone::Good, format!("{} LIVE{speed}", glyphs.live)),
-            _ => (Tone::Warn, format!("{} LIVE {live}/{all}{speed}", glyphs.live)),
-        };
-        // The time of the newest status: the screen is not drawn again until something changes.
-        (tone, text, world.nodes.iter().filter(|n| n.live()).filter_map(Node::last_status).map(|s| s.at_ms).max())
+        });
+    }
+    if world.live() == 0 {
+        return Vec::new();
+    }
+    let speed = match model.clock.speed_percent {
+        percent if percent == ClusterClock::NORMAL_SPEED || model.clock.mode == Mode::Following => String::new(),
+        percent => format!(" {}x", f64::from(percent) / f64::from(ClusterClock::NORMAL_SPEED)),
     };
-    let recording = model.skin.span(Tone::Bad, if model.recording.is_some() { "REC " } else { "" });
-    let zone = model.skin.zone;
-    let time = match (at, &model.source) {
-        (Some(at), _) => format!("as of {} {} ", zone.clock(at), zone.name(at)),
-        (None, Source::Simulation(_)) => String::new(),
-        (None, _) => format!("{} ", zone.name(world.now.unix_ms)),
-    };
-    (Line::from(vec![recording, model.skin.span(tone, text), Span::raw(" ")]), model.skin.span(Tone::Dim, time).into())
+    if model.is_time_stopped() {
+        let word = if world.is_clock_confirmed() { "TIME STOPPED" } else { "stopping" };
+        return chip(format!("{} {word}{speed}", glyphs.paused));
+    }
+    let mut parts = Vec::new();
+    // The quorum already counts the nodes that are down for everybody.
+    let is_unseen = |node: &Node| !node.live() && !world.gone(node) && !world.is_down(overview, node);
+    if world.nodes.iter().any(is_unseen) {
+        let seen = world.live().min(world.members());
+        parts.push(part(
+            Place::Right,
+            2,
+            skin.span(Tone::Warn, format!(" console sees {seen} of {}", world.members())),
+        ));
+    }
+    let live = vec![skin.span(Tone::Good, format!(" {}", glyphs.live)), Span::raw(format!(" LIVE{speed}"))];
+    parts.push(part(Place::Right, 0, live));
+    if let Some(at_ms) = world.nodes.iter().filter_map(Node::live_status).map(|status| status.at_ms).max() {
+        // The screen of an idle cluster is not drawn again until something changes, so its time stands still.
+        let prefix = if model.redraw_after().is_none() { "as of " } else { "" };
+        let zone = if is_wordy { format!(" {}", skin.zone.name(at_ms)) } else { String::new() };
+        parts.push(part(Place::Right, 6, skin.span(Tone::Dim, format!("{prefix}{}{zone}", skin.zone.clock(at_ms)))));
+    }
+    parts.push(part(Place::Right, 0, ""));
+    parts
 }

@@ -1,8 +1,8 @@
 //! The help of `?`: first the main keys of this place and its legend; after a key, the search of all bindings.
 
 use super::{
-    canvas::{Canvas, Line, Span, edited, labelled, window},
     main_keys::{self, MainKey},
+    widgets::canvas::{Canvas, Line, Span, edited, labelled, window},
 };
 use crate::{
     model::{
@@ -62,7 +62,7 @@ fn keys(model: &Model) -> Vec<MainKey> {
     if model.lesson.as_ref().is_some_and(|lesson| !lesson.is_free) {
         return keys;
     }
-    keys.retain(|key| !matches!(key.name, "help" | "quit"));
+    keys.retain(|key| !key.is_in_bar());
     for (first, second, help) in PAIRS {
         let position = |name| keys.iter().position(|key| key.name == name);
         if let (Some(first), Some(second)) = (position(first), position(second)) {
@@ -86,25 +86,24 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
     let glyphs = &model.skin.glyphs;
     let leader_and_down = (format!("{} {}", glyphs.leader, glyphs.down), "the leader; a node that is down");
     let term = ("T7".to_owned(), "term 7: each election begins a new term");
-    let stale = ("STALE".to_owned(), "a leader of an old term, or without a quorum");
+    let stale = ("stale".to_owned(), "a leader of an old term, or one without a majority");
     match model.tab() {
         Tab::View(View::Cluster) if !matches!(model.focus, Pane::Logs | Pane::Links) => vec![
             (
-                [glyphs.gauge, glyphs.cross, glyphs.missing].map(|glyph| glyph.repeat(2)).concat(),
-                "a log: agrees with the leader's, conflicts with it, lacks entries",
+                [glyphs.gauge, glyphs.committed, glyphs.uncommitted].join(" "),
+                "older log entries; a committed one; one not committed yet",
             ),
-            ("pre-cand".into(), "it hears no leader, and asks whether it could win an election"),
-            term,
+            ([glyphs.cross, glyphs.missing].join(" "), "an entry that the leader will overwrite; a missing one"),
+            ("colour".into(), "the term; each election begins a new one"),
             stale,
-            ("unseen".into(), "not reachable from here, but connected to other nodes"),
             ("failed".into(), "attempts that have failed; their jobs may be retried"),
         ],
         Tab::View(View::Cluster) | Tab::Picture => vec![
-            ("[7] (7)".into(), "an entry of term 7: committed; stored only"),
-            ("!6! ...".into(), "conflicts with the leader's log; more entries like these"),
-            ("A B".into(), "the sides of a partition; one that can have a leader is green"),
-            (format!("{} {} ~", glyphs.heart, glyphs.cut), "a heartbeat; a cut link; a link with another fault"),
-            term,
+            ("colour".into(), "the term of an entry or a message; each election begins a new one"),
+            ("filled".into(), "the node knows that this entry is committed"),
+            (format!("{} red", glyphs.cross), "the leader will overwrite this entry"),
+            ("match".into(), "the leader knows that the logs agree up to this index"),
+            ("next".into(), "the index of the entry that the leader sends next"),
             stale,
         ],
         Tab::View(View::Messages | View::Election) => vec![

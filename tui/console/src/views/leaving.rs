@@ -1,6 +1,6 @@
 //! The commands for which the console waits before it ends.
 
-use super::{canvas::Canvas, confirm::Text};
+use super::{confirm::Text, widgets::canvas::Canvas};
 use crate::{
     model::Model,
     style::theme::Tone,

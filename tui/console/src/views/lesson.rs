@@ -1,12 +1,14 @@
 //! The pane of a lesson, below the views: one text at a time, in plain words.
 
-use super::canvas::{Canvas, Line, Span, labelled};
+use ratatui::layout::Margin;
+
+use super::widgets::canvas::{Canvas, Line, Span, labelled};
 use crate::{
     model::{
         Model,
         lesson::{LessonState, Text},
     },
-    style::theme::Tone,
+    style::theme::{Surface, Tone},
 };
 
 /// Fewest lines of text, so that the views above keep their size from page to page.
@@ -24,14 +26,14 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
     let lines = lines(model, lesson, canvas.width().saturating_sub(4));
     let step = lesson.step().min(lesson.steps.len());
     let title = format!("{}  step {step} of {}: {}", lesson.title, lesson.steps.len(), lesson.steps[step - 1]);
-    let script = Some(model.shown().script.as_str()).filter(|script| !script.is_empty()).unwrap_or("the nodes start");
     let state = match (lesson.waits(), lesson.replays()) {
-        (true, _) => format!("{script} ..."),
+        (true, _) => "the cluster runs ...".to_owned(),
         (false, true) => "event by event".into(),
         (false, false) => String::new(),
     };
-    let mut part = canvas.with_frames(Tone::You, Tone::Title);
-    part.frame(&title, Tone::You, &state).lines(lines.into_iter().map(|line| {
+    let mut part = canvas.with_focus(true);
+    part.part(part.area.inner(Margin::new(1, 1))).fill(model.skin.surface(Surface::Bar));
+    part.frame(&title, Tone::Dim, &state).lines(lines.into_iter().map(|line| {
         let mut spans = vec![Span::raw(" ")];
         spans.extend(line.spans);
         Line::from(spans)
@@ -51,8 +53,9 @@ fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>>
 
 fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
-    let text =
-        |label: &str, tone, text: &str| labelled(skin.span(Tone::You, label.to_owned()), &skin.span(tone, text), room);
+    let text = |label: &str, tone, text: &str| {
+        labelled(skin.span(Tone::Focus, label.to_owned()), &skin.span(tone, text), room)
+    };
     if let Some(why) = lesson.wrong() {
         let why = text("", Tone::Bad, &format!("The cluster is not as this step needs it: {why}."));
         return [why, text("", Tone::Plain, "Press r to put it right and to start the step again.")].concat();

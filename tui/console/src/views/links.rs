@@ -5,10 +5,10 @@ use raftdeck_control::text::span_ms;
 use raftdeck_shared::wire::LinkState;
 
 use super::{
-    canvas::{Canvas, Line},
     is_lit,
     nodes::listed,
     votes,
+    widgets::canvas::{Canvas, Line},
 };
 use crate::{
     model::{Hit, Model, view::Pane},
@@ -26,7 +26,7 @@ fn label(model: &Model) -> usize {
     model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
 }
 
-pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canvas: Canvas<'_>) {
+pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let label = label(model);
     // Only whole columns.
@@ -64,12 +64,10 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_votes: bool, mut canv
     // The votes are between the table and the legend, as far as there is room, with an empty line before and after them.
     let end = height.saturating_sub(legend.len()).max(rows + 2);
     canvas.below(end).lines(legend);
-    if has_votes {
-        let votes = newest_votes(model, &peers, (label, COLUMN), width);
-        // A title without a row of votes is of no use.
-        let room = Some(end.saturating_sub(rows + 3)).filter(|room| *room > 1).unwrap_or(0);
-        canvas.below(rows + 2).lines(votes.into_iter().take(room));
-    }
+    let votes = newest_votes(model, &peers, (label, COLUMN), width);
+    // A title without a row of votes is of no use.
+    let room = Some(end.saturating_sub(rows + 3)).filter(|room| *room > 1).unwrap_or(0);
+    canvas.below(rows + 2).lines(votes.into_iter().take(room));
 }
 
 fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {

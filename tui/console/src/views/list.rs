@@ -1,11 +1,18 @@
 //! Draws lists: those of a view one below the other, or one of them alone.
 
+use std::collections::BTreeMap;
+
 use raftdeck_control::text::{count, span_ms};
 use ratatui::layout::Rect;
 
 use super::{
-    canvas::{Canvas, Line, Span, window},
-    depth, details, in_group,
+    depth,
+    details::Details,
+    in_group,
+    widgets::{
+        canvas::{Canvas, Line, Span, window},
+        table::{self, Column, MARGIN, Table},
+    },
 };
 use crate::{
     lists::{
@@ -24,9 +31,9 @@ use crate::{
     },
 };
 
-/// The greatest width of a column while others need the room, and the least one to which it is cut.
+/// The greatest width of a column while others need the room. The last column usually has a long text, of which less has to show.
 const COLUMN_MAX: usize = 28;
-const COLUMN_MIN: usize = 14;
+const LAST_COLUMN_MAX: usize = 20;
 
 /// The widths of the columns follow from so many rows around the cursor.
 const MEASURED_MAX: usize = 200;
@@ -38,21 +45,25 @@ const WIDTH_DETAILS: u16 = 160;
 const DETAILS_ROWS_MIN: usize = 3;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
-    let mut area = canvas.area;
-    let mut selected = model.list().zip(model.row());
-    if area.width >= WIDTH_DETAILS
-        && !model.zoom
-        && let Some((list, row)) = selected.take()
-    {
-        let width = area.width / 3;
-        area.width -= width;
-        details::draw(model, list, &row, canvas.part(Rect { x: area.right(), width, ..area }));
+    let area = canvas.area;
+    let beside = Rect { width: area.width - area.width / 3, ..area };
+    let is_wide = area.width >= WIDTH_DETAILS && !model.zoom;
+    let details = |lists: Rect| {
+        let (list, row) = model.list().zip(model.row())?;
+        let table = fitted(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
+        let is_whole = |column: &&Column<usize>| width(&cell(model, list, &row, column.key).0) <= column.width;
+        let in_row = Vec::from_iter(table.columns.iter().filter(is_whole).map(|column| list.columns[column.key].0));
+        Details::new(model, list, row, in_row)
+    };
+    if is_wide && let Some(details) = details(beside) {
+        details.draw(canvas.part(Rect { x: beside.right(), ..area }));
+        return lists(model, None, canvas.part(beside));
     }
-    lists(model, selected, canvas.part(area));
+    lists(model, details(area), canvas);
 }
 
-/// The rows that the lists leave free show the details of the `selected` row.
-fn lists(model: &Model, selected: Option<(&List, Row)>, mut canvas: Canvas<'_>) {
+/// The rows that the lists leave free show the details of the selected row.
+fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
     let (shown, focus) = (model.lists_shown(), model.list());
     let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
     if model.view.lists().count() > shown.len() {
@@ -69,7 +80,7 @@ fn lists(model: &Model, selected: Option<(&List, Row)>, mut canvas: Canvas<'_>) 
     let free = room.saturating_sub(wanted.iter().sum());
     let below = match &selected {
         // A long list leaves a third to details that its columns lack, unless it is enlarged.
-        Some((list, _)) if !list.details.is_empty() && !model.zoom => free.max(room / 3),
+        Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(room / 3),
         Some(_) => free,
         None => 0,
     };
@@ -86,7 +97,7 @@ fn lists(model: &Model, selected: Option<(&List, Row)>, mut canvas: Canvas<'_>) 
     for (at, ((list, listed), height)) in lists.iter().zip(heights).enumerate() {
         let area = Rect { height: height as u16 + 1, ..canvas.below(top).area };
         let is_focused = Some(*list) == focus;
-        let mut part = canvas.part(area).with_frames(Tone::Dim, if is_focused { Tone::Focus } else { Tone::Title });
+        let mut part = canvas.part(area).with_focus(is_focused && lists.len() > 1);
         part.drawn.hits.push((area, Hit::Action(Action::List(list))));
         one(model, list, listed, is_focused, part.below(0));
         if at > 0 {
@@ -94,11 +105,11 @@ fn lists(model: &Model, selected: Option<(&List, Row)>, mut canvas: Canvas<'_>) 
         }
         top += height;
     }
-    if let Some((list, row)) = selected
+    if let Some(details) = selected
         && below > 0
     {
-        details::draw(model, list, &row, canvas.below(top));
-        canvas.below(top).with_frames(Tone::Dim, Tone::Title).join_to_frame_above();
+        details.draw(canvas.below(top));
+        canvas.below(top).join_to_frame_above();
     }
 }
 
@@ -106,9 +117,9 @@ fn lists(model: &Model, selected: Option<(&List, Row)>, mut canvas: Canvas<'_>) 
 fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let mut line = Line::default();
     for list in model.view.lists().filter(|list| model.allows(Action::List(list))) {
-        let tone = if model.list() == Some(list) { Tone::Cursor } else { Tone::Plain };
+        let style = if model.list() == Some(list) { model.skin.selection() } else { model.skin.style(Tone::Dim) };
         canvas.hit(0, line.width() + 1..line.width() + 1 + list.name.len(), Hit::Action(Action::List(list)));
-        line.extend([Span::raw(" "), model.skin.span(tone, list.name)]);
+        line.extend([Span::raw(" "), Span::styled(list.name, style)]);
     }
     canvas.line(0, line);
     1
@@ -225,60 +236,41 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
     if listed.len() == 0 {
         return canvas.text(0, Tone::Dim, &format!(" {empty}"));
     }
-    table(model, list, listed, is_focused, canvas);
+    draw_table(model, list, listed, is_focused, canvas);
 }
 
-/// A column that is shown.
-struct Column {
-    at: usize,
-    width: usize,
-    is_number: bool,
+fn cell(model: &Model, list: &List, row: &Row, column: usize) -> (String, Tone) {
+    let (value, tone) = row.get(list.columns[column].0).unwrap_or((&Value::None, Tone::Plain));
+    (value.brief(model.skin.zone, model.shown().now.unix_ms), tone)
 }
 
-fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
+fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
     let (skin, listing) = (&model.skin, model.listing(list));
-    let cell = |row: &Row, at: usize| {
-        let (value, tone) = row.get(list.columns[at].0).unwrap_or((&Value::None, Tone::Plain));
-        (value.brief(skin.zone, model.shown().now.unix_ms), tone)
-    };
-    let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
-    let measure = |(at, (name, weight)): (usize, &(&str, u8))| {
-        let widest =
-            measured.clone().map(|row| width(&cell(row, at).0)).max().filter(|widest| *widest > 0 || *weight == 0)?;
-        let is_number = measured.clone().filter_map(|row| row.get(name)).any(|(value, _)| value.is_number());
-        Some(Column { at, width: widest.max(name.len()), is_number })
-    };
-    let columns =
-        fitted(list, list.columns.iter().enumerate().filter_map(measure).collect(), canvas.width().saturating_sub(2));
-    let is_roomy = columns.iter().map(|column| column.width + 2).sum::<usize>() <= canvas.width();
-    let (has_head, gap) = (canvas.height() > 1, if is_roomy { "  " } else { " " });
-    let mut head = Line::from("  ");
-    for Column { at, width, is_number } in columns.iter().filter(|_| has_head) {
-        canvas.hit(0, head.width()..head.width() + width, Hit::Column(list, *at));
-        head.push_span(skin.span(
-            if listing.sort == Some(*at) { Tone::Key } else { Tone::Title },
-            fit(list.columns[*at].0, *width, *is_number) + gap,
-        ));
+    let table = fitted(model, list, listed, canvas.width());
+    let has_head = canvas.height() > 1;
+    if has_head {
+        let title = |column: &Column<usize>| {
+            skin.span(if listing.sort == Some(column.key) { Tone::Focus } else { Tone::Dim }, column.title.clone())
+                .into()
+        };
+        canvas.line(0, table.row(table::margin(skin, false, false), title));
+        for (start, column) in table.places() {
+            canvas.hit(0, start..start + column.width, Hit::Column(list, column.key));
+        }
     }
-    canvas.line(0, head);
     let mut canvas = canvas.below(has_head.into());
     let start = window(listed.len(), canvas.height(), listed.cursor);
-    let texts = |column: &Column| {
-        Vec::from_iter(listed.rows().skip(start).take(canvas.height()).map(|row| cell(row, column.at).0))
-    };
-    let neighbours = Vec::from_iter(columns.iter().map(texts));
-    for (line, row) in listed.rows().skip(start).take(canvas.height()).enumerate() {
+    let rows = Vec::from_iter(listed.rows().skip(start).take(canvas.height()));
+    let texts = |column: usize| Vec::from_iter(rows.iter().map(|row| cell(model, list, row, column).0));
+    let neighbours = BTreeMap::from_iter(table.columns.iter().map(|column| (column.key, texts(column.key))));
+    for (line, row) in rows.iter().enumerate() {
         let is_chosen = is_focused && start + line == listed.cursor;
         let is_marked = listing.is_all_marked || listing.marks.contains_key(&row.id);
-        let marks = [
-            Span::raw(if is_chosen { skin.glyphs.cursor } else { " " }),
-            skin.span(Tone::You, if is_marked { skin.glyphs.marked } else { " " }),
-        ];
-        let cells = columns.iter().zip(&neighbours).flat_map(|(column, neighbours)| {
-            let (text, tone) = cell(row, column.at);
-            [skin.span(tone, fit_name(&text, neighbours, column.width, column.is_number)), Span::raw(gap)]
-        });
-        canvas.line(line, Line::from_iter(marks.into_iter().chain(cells)));
+        let own_cell = |column: &Column<usize>| {
+            let (text, tone) = cell(model, list, row, column.key);
+            skin.span(tone, fit_name(&text, &neighbours[&column.key], column.width, column.is_number)).into()
+        };
+        canvas.line(line, table.row(table::margin(skin, is_chosen, is_marked), own_cell));
         canvas.hit(line, 0..usize::MAX, Hit::Row(list, row.id.clone()));
         if is_chosen {
             canvas.cursor(line);
@@ -286,19 +278,33 @@ fn table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, 
     }
 }
 
-/// Leaves out columns by their weight, and then cuts the widest, until they fit. The last one may always be cut.
-fn fitted(list: &List, mut columns: Vec<Column>, room: usize) -> Vec<Column> {
-    let last = list.columns.len() - 1;
-    let least = |column: &Column| column.width.min(if column.at == last { COLUMN_MIN + 6 } else { COLUMN_MAX });
-    while columns.iter().map(|column| least(column) + 1).sum::<usize>() > room + 1 {
-        let heaviest = (0..columns.len()).max_by_key(|at| list.columns[columns[*at].at].1);
-        let Some(heaviest) = heaviest.filter(|at| list.columns[columns[*at].at].1 > 0) else { break };
-        columns.remove(heaviest);
+/// Returns the columns that fit, each with its place among those of the list. Long texts share the cells that are left.
+fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usize> {
+    let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
+    let mut wanted = BTreeMap::new();
+    let mut columns = Vec::new();
+    for (key, (name, weight)) in list.columns.iter().copied().enumerate() {
+        let widest = measured.clone().map(|row| width(&cell(model, list, row, key).0)).max().unwrap_or(0);
+        if widest == 0 && weight > 0 {
+            continue;
+        }
+        let is_number = measured.clone().filter_map(|row| row.get(name)).any(|(value, _)| value.is_number());
+        let limit = if key + 1 == list.columns.len() { LAST_COLUMN_MAX } else { COLUMN_MAX };
+        wanted.insert(key, widest.max(name.len()));
+        columns.push(Column { key, title: name.to_owned(), width: wanted[&key].min(limit), is_number, weight });
     }
-    let total: usize = columns.iter().map(|column| column.width + 1).sum();
-    for _ in room + 1..total {
-        let widest = columns.iter_mut().max_by_key(|column| (column.width > least(column), column.width));
-        widest.into_iter().for_each(|column| column.width = column.width.saturating_sub(1));
+    // The last cell of a row need not stay empty.
+    let mut table = Table::new(columns, 1, room + 1);
+    let cells = |table: &Table<usize>| MARGIN + table.columns.iter().map(|column| column.width + 1).sum::<usize>();
+    for _ in room + 1..cells(&table) {
+        table.columns.iter_mut().max_by_key(|column| column.width).into_iter().for_each(|widest| widest.width -= 1);
     }
-    columns
+    for _ in 0..table.spare() {
+        let cut = table.columns.iter_mut().filter(|column| column.width < wanted[&column.key]);
+        cut.min_by_key(|column| column.width).into_iter().for_each(|narrowest| narrowest.width += 1);
+    }
+    if table.spare() >= table.columns.len() {
+        table.gap = 2;
+    }
+    table
 }

@@ -1,33 +1,35 @@
-//! The logs side by side, by index: what each node has stored and committed, and where it differs from the leader.
+//! The logs side by side, by index: what each node has stored and committed, and what the leader knows of that.
 //!
-//! `[7]` is committed, `(7)` is only stored, `!6!` differs from the leader's entry at that index, ` . ` is missing. The
-//! number is the term, and so is the colour. `...` stands for more of the same. An entry that no status has shown stays blank.
-//! The entries that a snapshot has replaced are one block.
-//!
-//! As many entries as there is room for have a name: `[7 job 12]`. Where the logs agree, only
-//! the first entry of each term has its colour. With fewer rows than nodes, equal logs share a row.
+//! An entry's colour is its term, and it is filled once its node knows that it is committed. An entry that the leader will overwrite
+//! is red and struck through. An entry that no status has shown is a question mark, and those that a snapshot has replaced are one block.
+//! With fewer rows than nodes, equal logs share a row.
 
-use std::collections::BTreeSet;
-
-use raftdeck_shared::ids::Index;
-use raftdeck_types::ordered::{Collect as _, Order as _};
+use raftdeck_shared::{
+    ids::{Index, NodeId},
+    wire::Role,
+};
+use raftdeck_types::ordered::Order as _;
+use ratatui::layout::{Margin, Rect};
 
 use super::{
-    canvas::{Canvas, Line, Span},
     in_group, is_lit,
-    log_columns::{Column, folded, newest, with_pinned},
-    node_state::mark,
+    log_columns::Column,
+    log_fields::{self, Field},
+    node_state,
     nodes::listed,
+    widgets::{
+        canvas::{Canvas, Line, Span},
+        log_cell::{self, centred},
+    },
 };
 use crate::{
     model::{Hit, Model, view::Pane},
     style::{
         text::{fit, width},
-        theme::Tone,
+        theme::{Fill, Surface, Theme, Tone},
     },
     world::{
-        World,
-        entries::{EntryId, Fate},
+        entries::EntryId,
         fact::Slot,
         node::Node,
         overview::Overview,
@@ -36,33 +38,18 @@ use crate::{
     },
 };
 
-/// Cells of an entry without its term: two brackets and a space.
-const BRACKETS: usize = 3;
+/// How long an entry lights up when it is committed, in the cluster's time, and how long an overwritten one stays.
+const COMMIT_LIGHT_MS: u64 = 600;
+const OVERWRITTEN_MS: u64 = 800;
 
-/// Empty places at the right while the newest entries are followed.
-const AHEAD: u64 = 1;
+/// The cells of the longest role, with a space before it.
+const ROLE_CELLS: usize = 14;
 
-/// Cells of the name of an entry, on a narrow screen and on a wide one.
-const NAME_CELLS: usize = 7;
-const NAME_CELLS_WIDE: usize = 10;
+/// A narrower pane leaves out the roles.
+const WIDTH_WITH_ROLES: usize = 76;
 
-/// Names leave so many cells to the entries themselves: enough to show where logs part, and how they end.
-const UNNAMED_CELLS_MIN: usize = 40;
-
-/// Cells for the names of nodes that share a row.
-const SHARED_LABEL_CELLS: usize = 8;
-
-/// On the stage, so many of the newest jobs stay in view, however many other entries follow them.
-const PINNED_JOBS: usize = 3;
-
-/// Entries before the place where the logs part.
-const BEFORE: u64 = 1;
-
-/// The ruler names every fourth index, and those beside a fold.
-const RULER: u64 = 4;
-
-/// From this width on, the long legend fits beside the longest title.
-const LONG_LEGEND_WIDTH: usize = 112;
+/// From this width on, the titles of the indexes are written out.
+const WIDTH_WORDY: usize = 110;
 
 /// The log of a node, and the nodes that have the same one.
 struct Row<'a> {
@@ -71,105 +58,247 @@ struct Row<'a> {
     same: Vec<&'a Node>,
 }
 
-/// A column with the cells of its term and of its name. Without a name, those are 0.
-#[derive(Clone, Copy)]
-struct Field {
-    column: Column,
-    digits: usize,
-    name_cells: usize,
+/// Returns the rows in which this many logs have their indexes above them, and an empty row below each.
+pub(super) fn spaced_rows(logs: usize) -> usize {
+    1 + 2 * logs
 }
 
-impl Field {
-    /// With the space behind it.
-    fn cells(self) -> usize {
-        BRACKETS + self.digits + self.name_cells + usize::from(self.name_cells > 0)
-    }
+struct Logs<'a> {
+    model: &'a Model,
+    overview: &'a Overview,
+    leader: Option<&'a Node>,
+    rows: Vec<Row<'a>>,
+    /// The cell at which the entries begin.
+    indent: usize,
+    fields: Vec<Field>,
+    /// The titles of the commit index, the match index and the next index, each as wide as its column.
+    figures: [String; 3],
 }
 
-/// With `has_job_line`, the last row follows a job. Otherwise the title does, for a job of this console.
+/// With `has_job_line`, the last row follows a job. Otherwise the lower border does, for a job of this console.
 pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
-    let Some(rows) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
+    let Some(room) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
     let (world, skin) = (model.shown(), &model.skin);
-    let has_ruler = rows > world.nodes.iter().filter(|node| world.has_replica(node)).count();
-    let has_ruler_in_border = model.is_stage() && !has_ruler && !world.has_groups();
+    let title = in_group(model, Pane::Logs.title());
+    pane.frame(&title, Tone::Dim, "");
+    let mut canvas = pane.part(pane.area.inner(Margin::new(1, 0)));
+    let replicas = world.nodes.iter().filter(|node| world.has_replica(node)).count();
+    let has_index_row = room > replicas;
+    let logs = Logs::new(model, overview, room - usize::from(has_index_row), canvas.width());
+
+    if has_index_row {
+        logs.draw_terms(width(&title), &mut canvas);
+        canvas.text_at(2, 1, Tone::Dim, "index");
+    }
+    logs.draw_indexes(usize::from(has_index_row), width(&title), &mut canvas);
+    let is_spaced = room >= spaced_rows(logs.rows.len());
+    for (at, row) in logs.rows.iter().enumerate() {
+        let top = 1 + usize::from(has_index_row) + if is_spaced { 2 * at } else { at };
+        let band = Rect { y: canvas.area.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
+        let mut band = canvas.part(band);
+        if let Some(tone) = node_state::side(overview, row.node).filter(|_| !world.seating.sides.is_empty()) {
+            band.fill(skin.tint(tone, 9));
+        }
+        logs.draw_row(row, band.row(0));
+    }
+
     let job = match model.register.as_ref().and_then(|register| register.shown.as_ref()) {
         Some((_, request)) if model.playback.is_none() => request.sentence(),
         _ => world.followed_job(overview, model.is_stage()),
     };
-    let (tone, state) = match (model.log_held, job.first()) {
-        _ if has_ruler_in_border => (Tone::Dim, String::new()),
-        (Some(held), _) => (Tone::You, format!("up to {held}, newest {} (G)", world.last_index())),
-        (None, Some((tone, _))) if !has_job_line => {
-            (*tone, Vec::from_iter(job.iter().map(|(_, text)| &**text)).join(" "))
-        }
-        (None, _) => (Tone::Dim, legend(model, pane.width())),
+    let job = match model.log_held {
+        Some(held) => vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))],
+        None if model.lesson.is_some() => Vec::new(),
+        None => job,
     };
-    let mut canvas = pane.frame(&in_group(model, Pane::Logs.title()), tone, &state);
-    if has_job_line {
-        canvas.line(rows, Line::from_iter(job.iter().map(|(tone, text)| skin.span(*tone, format!(" {text}")))));
+    if !job.is_empty() {
+        let phrases = job.into_iter().map(|(tone, text)| skin.span(tone, format!(" {text}")));
+        canvas.overlay(1, 1 + room, Line::from_iter(phrases.chain([Span::raw(" ")])));
+    }
+}
+
+impl<'a> Logs<'a> {
+    fn new(model: &'a Model, overview: &'a Overview, room: usize, cells: usize) -> Logs<'a> {
+        let world = model.shown();
+        let rows = rows(model, overview, room);
+        let name_cells = world.nodes.iter().map(|node| width(&node.name)).max().unwrap_or(2).clamp(2, 12);
+        let label_cells = if cells >= WIDTH_WITH_ROLES { name_cells + ROLE_CELLS } else { (name_cells + 2).max(9) };
+        let indent = 2 + label_cells + 1;
+        let digits = world.last_index().0.saturating_add(1).to_string().len();
+        let titles = if cells >= WIDTH_WORDY {
+            [" commit", "  match index", "  next index"]
+        } else {
+            ["commit", "match", "next"]
+        };
+        let figures = titles.map(|title| format!(" {title:>digits$}"));
+        let entry_cells = cells.saturating_sub(indent + figures.concat().len());
+        let fields = log_fields::choose(model, overview, &Vec::from_iter(rows.iter().map(|row| row.node)), entry_cells);
+        let leader = overview.leader.and_then(|slot| world.node(slot));
+        Logs { model, overview, leader, rows, indent, fields, figures }
     }
 
-    let (rows, label_cells) = self::rows(model, overview, rows - usize::from(has_ruler));
-    let indent = label_cells + 4;
-    let columns = columns(model, overview, &rows, canvas.width().saturating_sub(indent));
-    let leader = overview.leader.and_then(|slot| world.node(slot));
-    let settled = rows.iter().filter_map(|row| row.node.live_status()).map(|status| status.commit).min().unwrap_or(0);
-    let is_settled = |index: Index| {
-        let terms = rows.iter().filter_map(|row| row.node.log.term_at(index)).collect_set();
-        // On the stage, the jobs are what an audience follows.
-        let is_followed = model.is_stage() && terms.iter().any(|&term| world.entries.has_job(EntryId { term, index }));
-        model.lesson.is_none() && !is_followed && index.0 <= settled && terms.len() == 1
-    };
-    for (at, row) in rows.iter().enumerate() {
-        let mut line = Line::from(vec![label(model, overview, row, label_cells), Span::raw(" ")]);
-        if let Some(status) = row.node.last_status() {
-            let compacted = columns.partition_point(|field| field.column.index().0 < status.first);
-            line.extend(snapshot(model, status, &columns[..compacted]));
-            line.extend(columns[compacted..].iter().flat_map(|field| {
-                let mut entry = entry(model, row.node, status, leader, *field);
-                if is_settled(field.column.index()) {
-                    entry = quieten(model, row.node, status, field.column, entry);
-                }
-                [entry, Span::raw(" ")]
-            }));
+    /// Names each term in the upper border, above its first entry in the leader's log.
+    fn draw_terms(&self, title_cells: usize, canvas: &mut Canvas<'_>) {
+        let skin = &self.model.skin;
+        let mut free_until = canvas.width().saturating_sub(1);
+        if let Some(leader) = self.leader.filter(|_| canvas.width() >= WIDTH_WORDY) {
+            let note = skin
+                .span(Tone::Dim, format!(" kept by the leader {} ", self.model.shown().short_name(&leader.name, 8)));
+            free_until -= note.width();
+            canvas.overlay_right(1, 0, note.into());
         }
-        canvas.line(usize::from(has_ruler) + at, line);
-        canvas.hit(usize::from(has_ruler) + at, 0..usize::MAX, Hit::Node(row.slot));
-    }
-    if has_ruler || has_ruler_in_border {
-        for (offset, index) in ruler(&columns) {
-            let text = format!(" {index} ");
-            if indent + offset + text.len() < pane.width() {
-                pane.text_at(indent + offset, usize::from(has_ruler), Tone::Dim, &text);
+        let Some(newest) = reference(self.model.shown(), self.overview) else { return };
+        let term_of = |field: &Field| newest.log.term_at(field.column.index());
+        // The newest terms matter most, so older ones give way.
+        for run in self.fields.chunk_by(|a, b| term_of(a) == term_of(b)).rev() {
+            let Some(term) = term_of(&run[0]) else { continue };
+            let start = self.indent + run[0].start - 1;
+            let labels = [format!(" term {} ", term.0), format!(" {term} ")];
+            if let Some(label) =
+                labels.iter().find(|label| start > title_cells + 2 && start + label.len() <= free_until)
+            {
+                canvas.text_at(start, 0, Tone::Term(term.0), label);
+                free_until = start + 1;
             }
         }
     }
-}
 
-/// One block over the fields whose entries have left the log.
-fn snapshot(model: &Model, status: &Status, fields: &[Field]) -> Option<Span<'static>> {
-    let cells = fields.iter().map(|field| field.cells()).sum::<usize>().checked_sub(BRACKETS)?;
-    let long = format!("snapshot up to {}", status.first - 1);
-    let text = [&*long, "snapshot", "snap"].into_iter().find(|text| text.len() <= cells).unwrap_or("s");
-    Some(model.skin.span(Tone::Focus, format!("[{text:^cells$}] ")))
-}
-
-fn legend(model: &Model, pane_width: usize) -> String {
-    if pane_width < LONG_LEGEND_WIDTH {
-        return "[7] committed (7) stored !6! conflict".into();
+    /// Writes the indexes of the entries and the titles of the figures into a row, which may be the upper border.
+    fn draw_indexes(&self, row: usize, title_cells: usize, canvas: &mut Canvas<'_>) {
+        let shown = if self.leader.is_some() { self.figures.concat() } else { self.figures[0].clone() };
+        let figures_start = canvas.width().saturating_sub(self.figures.concat().len() + 1);
+        canvas.text_at(figures_start, row, Tone::Dim, &format!("{shown} "));
+        if row == 0 && self.indent > title_cells + 12 {
+            canvas.text_at(self.indent - " index ".len() - 1, 0, Tone::Dim, " index ");
+        }
+        let mut free_until = figures_start + 1;
+        for field in self.fields.iter().rev() {
+            let Column::Entry(index) = field.column else { continue };
+            let label = format!(" {index} ");
+            let start = (self.indent + field.start + field.cells / 2).saturating_sub(label.len() / 2);
+            if start + label.len() <= free_until {
+                canvas.text_at(start, row, Tone::Dim, &label);
+                free_until = start + 1;
+            }
+        }
     }
-    let legend = "colour = term  [7] committed  (7) stored only  !6! conflicts with the leader";
-    format!("{legend}  {} missing", model.skin.glyphs.missing)
+
+    fn draw_row(&self, row: &Row<'_>, mut canvas: Canvas<'_>) {
+        let skin = &self.model.skin;
+        canvas.hit(0, 0..usize::MAX, Hit::Node(row.slot));
+        canvas.line(0, self.label(row));
+        let Some(status) = row.node.last_status() else { return };
+        let compacted = self.fields.partition_point(|field| field.column.index().0 < status.first);
+        if let Some(last) = self.fields[..compacted].last() {
+            let cells = last.start + last.cells;
+            let long = format!("snapshot up to {}", status.first - 1);
+            let text = [&*long, "snapshot", "snap"].into_iter().find(|text| text.len() <= cells).unwrap_or("s");
+            let style = if skin.is_painted() { skin.surface(Surface::Title) } else { skin.solid(Tone::Dim) };
+            canvas.overlay(self.indent, 0, Span::styled(centred(text, cells), style).into());
+        }
+        for field in &self.fields[compacted..] {
+            let area = Rect {
+                x: canvas.area.x + (self.indent + field.start) as u16,
+                width: field.cells as u16,
+                ..canvas.area
+            };
+            self.draw_entry(row, status, *field, canvas.part(area));
+        }
+
+        let progress_of = |node: &&Node| {
+            let peer = self.leader?.last_status()?.peer(node.id?)?;
+            Some((peer.match_index, peer.next_index))
+        };
+        // Nodes that share a row may have different indexes at the leader.
+        let progress = progress_of(&row.node).filter(|own| row.same.iter().all(|node| progress_of(node) == Some(*own)));
+        let numbers = [Some(status.commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
+        let cell = |(number, title): (Option<u64>, &String)| {
+            let text = number.map(|number| number.to_string()).unwrap_or_default();
+            skin.span(if row.node.live() { Tone::Plain } else { Tone::Dim }, fit(&text, title.len(), true))
+        };
+        canvas.overlay_right(1, 0, Line::from_iter(numbers.into_iter().zip(&self.figures).map(cell)));
+    }
+
+    fn draw_entry(&self, row: &Row<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
+        let (model, skin, node) = (self.model, &self.model.skin, row.node);
+        let index = field.column.index();
+        let own = node.log.term_at(index);
+        let discard =
+            node.last_discard.as_ref().filter(|discard| model.animation(discard.at.run_ms, OVERWRITTEN_MS) < 1.0);
+        let overwritten = discard.and_then(|discard| discard.term_at(index));
+        let Some(term) = overwritten.or(own) else {
+            let mark = if index.0 > status.last { skin.glyphs.missing } else { "?" };
+            return canvas.overlay(0, 0, Span::styled(centred(mark, field.cells), skin.faint()).into());
+        };
+        let is_lit_up = node
+            .last_commit
+            .is_some_and(|(before, at)| index.0 > before && model.shown().age_ms(at.unix_ms) < COMMIT_LIGHT_MS);
+        let fill = if overwritten.is_some() || self.leader.is_some_and(|leader| conflicts(node, leader, index)) {
+            Fill::Conflicting
+        } else if index.0 > status.commit {
+            Fill::Uncommitted
+        } else if is_lit_up {
+            Fill::JustCommitted
+        } else {
+            Fill::Committed
+        };
+        let entry = EntryId { term, index };
+        let cell = match field.column {
+            Column::Fold(_) if fill == Fill::Conflicting => skin.span(Tone::Bad, skin.glyphs.fold).into(),
+            Column::Fold(_) => skin.span(Tone::Term(term.0), skin.glyphs.fold).into(),
+            Column::Entry(_) => {
+                canvas.drawn.entries.push((canvas.area, row.slot, entry));
+                let mut name = model.entry_name(entry, field.cells).filter(|_| field.has_name);
+                // Without colours, the first entry of each term says which it is.
+                let is_first = field.start == 0 || node.log.term_at(Index(index.0.saturating_sub(1))) != Some(term);
+                if let Some(name) = name.as_mut().filter(|_| skin.theme == Theme::Mono && is_first) {
+                    let both = format!("{term} {name}");
+                    *name = if both.len() <= field.cells { both } else { term.to_string() };
+                }
+                log_cell::boxed(skin, term.0, fill, name.as_deref(), field.cells)
+            }
+        };
+        canvas.overlay(0, 0, cell);
+    }
+
+    /// Returns the name and the role of a node, or the names of the nodes that share a row.
+    fn label(&self, row: &Row<'_>) -> Line<'static> {
+        let (model, world, skin) = (self.model, self.model.shown(), &self.model.skin);
+        let cells = self.indent - 3;
+        let all = Vec::from_iter(row.same.iter().map(|node| &*node.name)).join(" ");
+        let names = match row.same.len() {
+            1 => world.short_name(&all, cells.min(12)),
+            count if count == world.nodes.len() => format!("all {count}"),
+            _ if width(&all) + 2 <= cells => all,
+            count => [format!("{} and {} more", row.node.name, count - 1), format!("{count} nodes")]
+                .into_iter()
+                .find(|names| width(names) <= cells)
+                .unwrap_or_default(),
+        };
+        let (role, tone) = node_state::role(model, self.overview, row.slot);
+        let room = cells.saturating_sub(width(&names) + 1);
+        let after = match node_state::mark(model, self.overview, row.node) {
+            _ if row.same.len() > 1 => Span::raw(""),
+            _ if width(&role) <= room && tone == Tone::Plain => skin.span(Tone::Dim, role),
+            _ if width(&role) <= room => skin.strong(tone, role),
+            mark => mark.map(|(mark, tone)| skin.span(tone, mark)).unwrap_or_default(),
+        };
+        let name_tone = if row.same.iter().any(|node| is_lit(model, node)) { Tone::Cursor } else { Tone::Title };
+        let is_chosen = row.slot.0 == model.cursor && model.focus == Pane::Logs;
+        let cursor = skin.span(Tone::You, if is_chosen { skin.glyphs.cursor } else { " " });
+        Line::from(vec![cursor, Span::raw(" "), skin.span(name_tone, names), Span::raw(" "), after])
+    }
 }
 
-/// Returns the rows that fit, and the cells of their labels.
-fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> (Vec<Row<'a>>, usize) {
+/// Returns the rows that fit. In a partition, they are in the order of the picture.
+fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<Row<'a>> {
     let world = model.shown();
-    let name_cells = world.nodes.iter().map(|node| width(&node.name)).max().unwrap_or(2).clamp(2, 12);
     let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));
     let mut all = Vec::from_iter(all.map(|(slot, node)| Row { slot, node, same: vec![node] }));
+    let seated: Vec<NodeId> = world.seating.sides.concat();
+    all.order_by_key(|row| seated.iter().position(|id| Some(*id) == row.node.id));
     if all.len() <= room {
-        return (all, name_cells);
+        return all;
     }
     all.retain(|row| !world.gone(row.node));
     all.order_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
@@ -178,12 +307,10 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> (Vec<Row<'a>>
         let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
         (!keeps_up).then(|| (node.live(), overview.side(node), node.last_status().map(Status::log_end)))
     };
-    let mut rows: Vec<Row<'_>> = Vec::new();
-    for row in all {
-        match rows.iter_mut().find(|known| end(known.node) == end(row.node)) {
-            Some(known) => known.same.push(row.node),
-            None => rows.push(row),
-        }
+    let standing = |node: &Node| node.last_status().map(|status| (status.role() == Role::Leader, status.commit));
+    let mut rows = merged(&all, |a, b| end(a) == end(b) && (!model.is_stage() || standing(a) == standing(b)));
+    if rows.len() > room {
+        rows = merged(&all, |a, b| end(a) == end(b));
     }
     if let Some(others) = rows.get_mut(1..) {
         let is_pointed_at =
@@ -193,149 +320,16 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> (Vec<Row<'a>>
         }
     }
     rows.truncate(room);
-    (rows, SHARED_LABEL_CELLS.max(name_cells + 3))
+    rows
 }
 
-fn label(model: &Model, overview: &Overview, row: &Row<'_>, cells: usize) -> Span<'static> {
-    let world = model.shown();
-    let all = Vec::from_iter(row.same.iter().map(|node| &*node.name)).join(" ");
-    let names = match row.same.len() {
-        1 => world.short_name(&all, cells),
-        _ if width(&all) <= cells => all,
-        count if count == world.nodes.len() => format!("all {count}"),
-        count => format!("{} +{}", world.short_name(&row.node.name, cells - 3), count - 1),
-    };
-    let (mark, tone) = mark(model, overview, row.node)
-        .filter(|_| row.same.len() == 1 || row.same.len() < world.nodes.len())
-        .unwrap_or((" ", Tone::Plain));
-    let tone = if row.same.iter().any(|node| is_lit(model, node)) { Tone::Cursor } else { tone };
-    let is_chosen = row.slot.0 == model.cursor && model.focus == Pane::Logs;
-    let cursor = if is_chosen { model.skin.glyphs.cursor } else { " " };
-    model.skin.span(tone, format!("{cursor}{} {mark}", fit(&names, cells, false)))
-}
-
-/// Chooses the columns. Names get about half of the cells, and go to jobs that are in doubt first, on the stage then to
-/// other jobs, and then to the newest entries.
-fn columns(model: &Model, overview: &Overview, rows: &[Row<'_>], cells: usize) -> Vec<Field> {
-    let world = model.shown();
-    let terms = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term);
-    let digits = terms.max().unwrap_or_default().to_string().len();
-    let name_cells = if cells > 100 { NAME_CELLS_WIDE } else { NAME_CELLS };
-    let for_names = if world.entries.is_empty() { 0 } else { cells * 5 / 9 };
-    let room = (cells - for_names).max(cells.min(UNNAMED_CELLS_MIN)) / (digits + BRACKETS);
-    let mut columns = match model.log_held {
-        Some(held) => newest(held.0, room),
-        None => following(world, overview, rows.iter().map(|row| row.node), room),
-    };
-    if model.is_stage() && model.log_held.is_none() {
-        let is_in_a_log = |job: &EntryId| rows.iter().any(|row| row.node.log.term_at(job.index) == Some(job.term));
-        let jobs = world.entries.with_jobs().rev().filter(is_in_a_log).take(PINNED_JOBS);
-        columns = with_pinned(columns, &jobs.map(|job| job.index).collect_set());
-    }
-    let names = cells.saturating_sub(columns.len() * (digits + BRACKETS)) / (name_cells + 1);
-    let entries =
-        |index: Index| rows.iter().filter_map(move |row| Some(EntryId { term: row.node.log.term_at(index)?, index }));
-    let mut named = Vec::from_iter(columns.iter().rev().filter_map(|column| match column {
-        Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
-        Column::Fold(_) => None,
-    }));
-    if model.is_stage() {
-        named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.has_job(id)));
-    }
-    named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
-    named.truncate(names);
-    let field = |column: Column| Field {
-        column,
-        digits,
-        name_cells: if named.contains(&column.index()) { name_cells } else { 0 },
-    };
-    columns.into_iter().map(field).collect()
-}
-
-/// Whether an entry has a job that is stored, and not committed.
-fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
-    world.entries.has_job(entry) && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
-}
-
-fn quieten(model: &Model, node: &Node, status: &Status, column: Column, entry: Span<'static>) -> Span<'static> {
-    let index = column.index();
-    if index.0 > status.last && !node.live() {
-        return model.skin.span(Tone::Warn, entry.content);
-    }
-    let before = node.log.term_at(Index(index.0.saturating_sub(1)));
-    if before.is_some() && before != node.log.term_at(index) {
-        return entry;
-    }
-    let is_in_flight = index.0 > status.commit && index.0 <= status.last;
-    model.skin.span(if is_in_flight { Tone::Plain } else { Tone::Dim }, entry.content)
-}
-
-/// Returns the newest entries, and the first of the newest term and the first that a node lacks or has of another term.
-fn following<'a>(
-    world: &'a World,
-    overview: &Overview,
-    nodes: impl Iterator<Item = &'a Node> + Clone,
-    room: usize,
-) -> Vec<Column> {
-    let end = world.last_index().0.saturating_add(AHEAD);
-    let Some(longest) = reference(world, overview) else { return newest(end, room) };
-    let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
-    let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
-    let mut starts = BTreeSet::new();
-    for (node, status) in members() {
-        starts.extend(node.log.changes().chain([status.commit, status.last].map(|index| index.saturating_add(1))));
-    }
-    let parts = |index: &&u64| {
-        let index = Index(**index);
-        let differs = |node: &Node, term| node.log.term_at(index).is_some_and(|own| own != term);
-        let term = longest.log.term_at(index);
-        term.is_some_and(|term| members().any(|(node, status)| index.0 > status.last || differs(node, term)))
-    };
-    let parted = starts.iter().find(parts).copied().unwrap_or(end);
-    let first = parted.min(longest.log.newest_term().map_or(end, |index| index.0)).saturating_sub(BEFORE).max(1);
-    // A job in doubt is not folded away.
-    starts.extend(world.entries.with_jobs().find(|job| is_in_doubt(world, overview, *job)).map(|job| job.index.0));
-    folded(&starts, first.min(end), end, room)
-}
-
-/// Returns the indexes that the ruler names, each with the cell at which its entry begins.
-fn ruler(columns: &[Field]) -> Vec<(usize, u64)> {
-    let mut named = Vec::new();
-    let mut offset = 0;
-    let mut free_from = 0;
-    let mut is_after_fold = false;
-    for field in columns {
-        if let Column::Entry(Index(index)) = field.column
-            && (field.name_cells > 0 || index.is_multiple_of(RULER) || index == 1 || is_after_fold)
-            && offset >= free_from
-        {
-            named.push((offset, index));
-            free_from = offset + index.to_string().len() + 1;
+fn merged<'a>(all: &[Row<'a>], may_share: impl Fn(&Node, &Node) -> bool) -> Vec<Row<'a>> {
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for &Row { slot, node, .. } in all {
+        match rows.iter_mut().find(|known| may_share(known.node, node)) {
+            Some(known) => known.same.push(node),
+            None => rows.push(Row { slot, node, same: vec![node] }),
         }
-        is_after_fold = matches!(field.column, Column::Fold(_));
-        offset += field.cells();
     }
-    named
-}
-
-fn entry(model: &Model, node: &Node, status: &Status, leader: Option<&Node>, field: Field) -> Span<'static> {
-    let Field { column, digits, name_cells } = field;
-    let index = column.index();
-    let Some(term) = node.log.term_at(index) else {
-        let mark = if index.0 > status.last { model.skin.glyphs.missing } else { " " };
-        return model.skin.span(Tone::Dim, fit(&format!(" {mark:>digits$}"), field.cells() - 1, false));
-    };
-    let is_conflict = leader.is_some_and(|leader| conflicts(node, leader, index));
-    let mut content = format!("{:>digits$}", term.0);
-    if name_cells > 0 {
-        let name = model.shown().entries.name(EntryId { term, index }, name_cells).unwrap_or_default();
-        content = format!("{content} {name:name_cells$}");
-    }
-    let text = match (column, is_conflict, index.0 <= status.commit) {
-        (Column::Fold(_), ..) => ".".repeat(digits + 2),
-        (_, true, _) => format!("!{content}!"),
-        (_, false, true) => format!("[{content}]"),
-        (_, false, false) => format!("({content})"),
-    };
-    model.skin.span(Tone::Term(term.0), text)
+    rows
 }

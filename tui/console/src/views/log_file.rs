@@ -4,7 +4,7 @@
 use raftdeck_control::text::{span_ms, values::moment_ms};
 use raftdeck_shared::ids::NodeId;
 
-use super::canvas::{Canvas, Line, Span};
+use super::widgets::canvas::{Canvas, Line, Span};
 use crate::{
     lists::nodes,
     model::{Model, listing::FRESH_MS},
@@ -19,7 +19,7 @@ use crate::{
 const STAMP: usize = 9;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
-    let (skin, log) = (&model.skin, &model.browse.log);
+    let log = &model.browse.log;
     let Some(node) = model.shown().node(Slot(model.cursor)) else { return };
     let details = details(model, node, canvas.width().saturating_sub(2));
     let top = (details.len() + 2).min(canvas.height() / 2);
@@ -33,7 +33,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let (tone, state) = match log.held {
         Some(at) => (Tone::Warn, format!("{search}held at line {} of {} (G)", at + 1, log.lines.len())),
         None if age_ms > FRESH_MS => (Tone::Bad, format!("{search}{} old  {}", span_ms(age_ms), log.why)),
-        None => (Tone::Dim, format!("{search}follow {}", skin.glyphs.live)),
+        None => (Tone::Dim, format!("{search}newest last")),
     };
     let mut canvas = canvas.frame(&format!("Log of {}", node.name), tone, &state);
     if log.lines.is_empty() {

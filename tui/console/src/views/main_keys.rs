@@ -6,6 +6,7 @@ use crate::{
         Model, Source,
         bindings::{Action, Direction, Place, When},
         keymap::Row,
+        section::Tab,
         view::{Pane, View},
     },
     world::fact::Slot,
@@ -24,6 +25,11 @@ pub(super) struct MainKey {
 }
 
 impl MainKey {
+    /// The keys for help and for quitting stand beside the sections, and not in the footer.
+    pub(super) fn is_in_bar(&self) -> bool {
+        matches!(self.word, Some("help" | "quit"))
+    }
+
     pub(super) fn of(row: &Row, word: Option<&'static str>) -> MainKey {
         MainKey { name: row.binding.name, label: row.label(), word, help: row.binding.help.to_owned() }
     }
@@ -71,11 +77,10 @@ fn of_the_present(model: &Model) -> Vec<MainKey> {
 fn word(model: &Model, row: &Row) -> Option<&'static str> {
     let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
     match row.binding.action {
-        Action::Stage if model.is_stage() => Some("tables"),
-        Action::Palette if model.view == View::Cluster => Some("go to"),
+        Action::Stage if model.is_stage() => Some("overview"),
         Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
         Action::Mark if model.view == View::Cluster && model.is_stage() => None,
-        Action::Pause if has_clock(model) => Some(if model.is_time_stopped() { "run" } else { "stop" }),
+        Action::Pause if has_clock(model) => Some(if model.is_time_stopped() { "run" } else { "stop time" }),
         // The keys of the clock leave room for only one of these two.
         Action::OnNodes(operation) if has_clock(model) && operation == if is_selected_up { RESTART } else { KILL } => {
             None
@@ -110,6 +115,7 @@ fn has_effect(model: &Model, action: Action, place: Place) -> bool {
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_stage(),
         Action::WriteRegister | Action::ReadRegister => model.register.is_some(),
+        Action::Raft => model.tab() == Tab::Picture,
         Action::Back | Action::Copy => place.view == View::Page,
         _ => true,
     }

@@ -1,11 +1,11 @@
 //! The messages between the nodes, and the cause of the one under the cursor.
 
-use raftdeck_shared::ids::{NodeId, Term};
+use raftdeck_shared::ids::NodeId;
 
 use super::{
-    canvas::{Canvas, Line, Span},
     chart::Chart,
     in_group,
+    widgets::canvas::{Canvas, Line, Span},
 };
 use crate::{
     model::{Model, messages},
@@ -23,7 +23,6 @@ use crate::{
 const DETAILS: usize = 5;
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    let skin = &model.skin;
     let rows = messages::rows(model);
     let end = shown(&rows, model.browse.message, |row| row.stamp());
     let details_height = if canvas.height() > DETAILS + 8 && !rows.is_empty() { DETAILS } else { 0 };
@@ -37,11 +36,11 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let hidden = [(Hidden::Appends, "-appends "), (Hidden::Votes, "-votes "), (Hidden::Jobs, "-work ")];
     let hidden: String = hidden.iter().filter(|(group, _)| model.browse.hidden.contains(group)).map(|h| h.1).collect();
     let reading = match model.browse.message {
-        None => format!("follow {}", skin.glyphs.live),
+        None => "newest last".to_owned(),
         Some(_) => format!("held: +{} new (G)", rows.len() - end),
     };
     let state = format!("{some}{filter}{hidden}{reading}");
-    let title = "Messages  by hybrid time, drawn where they were received";
+    let title = "Messages  in causal order";
     let mut upper = canvas.above(details_height);
     let mut upper = upper.frame(title, Tone::Dim, &state);
 
@@ -76,7 +75,7 @@ fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
         Row::Heard(o) | Row::Acks(o) => {
             let message = |id| format!("message {} of {}", o.message_id, name(id));
             let from = world.trace().sender(o).map_or("by itself".into(), message);
-            let origin = format!("{from}, {}, seen as {} of {}", Term(o.term), o.seq, name(NodeId(o.node)));
+            let origin = format!("{from}, in term {}", o.term);
             let on_disk: Vec<String> = acks(o).iter().map(|node| name(NodeId(*node))).collect();
             let why = if on_disk.is_empty() { "" } else { ": a majority has them on disk, " };
             let text = event_text::text(o, &name);
@@ -96,9 +95,9 @@ fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
     let lines = [
         skin.span(Tone::Plain, format!(" {} {what}", model.skin.zone.stamp(at.at_ms))),
         skin.span(Tone::Dim, format!(" {origin}")),
-        cause.unwrap_or_else(|| skin.span(Tone::Dim, " no cause was observed")),
+        cause.unwrap_or_default(),
     ];
-    let mut canvas = canvas.frame(&in_group(model, "This one"), Tone::Dim, "enter: its cause");
+    let mut canvas = canvas.frame(&in_group(model, "Selected"), Tone::Dim, "enter: its cause");
     let room = canvas.width().saturating_sub(1);
     canvas.lines(lines.map(|line| Line::from(Span::styled(fit(&line.content, room, false), line.style))));
 }

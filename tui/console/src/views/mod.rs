@@ -3,8 +3,7 @@
 //! The text of a cell carries the fact; its colour only repeats it. Each view is a file that draws on the [`Canvas`] that it is
 //! given, however small that is.
 
-mod braille;
-mod canvas;
+mod bands;
 mod chart;
 mod confirm;
 mod dashboard;
@@ -24,6 +23,7 @@ mod list;
 mod log_bar;
 mod log_columns;
 mod log_entries;
+mod log_fields;
 mod log_file;
 mod main_keys;
 mod messages;
@@ -40,7 +40,9 @@ mod stage;
 mod tabs;
 mod tally;
 mod timeline;
+mod verdict;
 mod votes;
+mod widgets;
 mod work;
 
 use ratatui::{
@@ -52,15 +54,15 @@ use ratatui::{
     },
 };
 
-use self::{canvas::Canvas, panes::Panes};
+use self::{panes::Panes, widgets::canvas::Canvas};
 use crate::{
-    model::{COLUMNS_MIN, Dialog, Drawn, Model, ROWS_MIN, is_too_small, view::View},
+    model::{
+        COLUMNS_MIN, Dialog, Drawn, Model, ROWS_MIN, is_too_small,
+        view::{Pane, View},
+    },
     style::theme::Tone,
     world::{node::Node, overview::Overview},
 };
-
-/// The width from which the cluster view has a second column of panes.
-const WIDTH_LARGE: u16 = 170;
 
 /// A commit or a write of a disk that takes longer is slow. Nodes send heartbeats more often.
 const SLOW_US: u64 = 100_000;
@@ -72,7 +74,7 @@ pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) -> Drawn {
 pub(crate) fn render(model: &Model, area: Rect, buf: &mut Buffer) -> Drawn {
     let mut drawn = Drawn::default();
     screen(model, Canvas::new(&model.skin, area, buf, &mut drawn));
-    model.skin.paint_background(buf);
+    model.skin.finish(buf);
     drawn
 }
 
@@ -84,15 +86,18 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         return;
     }
     let [top, tabs, body, bar, bottom] =
-        rows(area, [Length(1), Length(tabs::height(model, area)), FILL, Length(1), Length(1)]);
+        rows(area, [Length(1), Length(tabs::height(model)), FILL, Length(1), Length(1)]);
     tabs::draw(model, canvas.part(tabs));
     tabs::draw_bar(model, canvas.part(bar));
     let findings = (!model.is_teaching()).then(|| model.shown().problems());
     header::draw(model, &overview, findings.as_deref(), canvas.part(top));
     let whole = tabs.union(body);
-    let [body, tally_row] = rows(body, [FILL, Length(model.tally.is_some().into())]);
-    if let Some(tally) = &model.tally {
-        tally::draw(model, tally, canvas.part(tally_row));
+    // The graph of the overview has the tally in its title.
+    let has_graph = model.is_overview() && !model.zoom && model.focus == Pane::Nodes;
+    let tally = model.tally.as_ref().filter(|_| !has_graph);
+    let [body, tally_row] = rows(body, [FILL, Length(tally.is_some().into())]);
+    if let Some(tally) = tally {
+        canvas.part(tally_row).overlay_right(2, 0, tally::line(model, tally, usize::from(area.width) - 4));
     }
     let [view, lesson] = rows(body, [FILL, Length(lesson::height(model, body.width))]);
     // The upper border of a lesson is the lower one of the view.
@@ -145,22 +150,14 @@ fn is_lit(model: &Model, node: &Node) -> bool {
 
 /// Draws the two facts that matter, and how much room is missing.
 fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    let health = model.shown().health();
-    let good = if overview.network.has_spare_vote() { Tone::Good } else { Tone::Warn };
-    let (quorum, tone) = if !health.has_quorum() {
-        ("quorum LOST", Tone::Bad)
-    } else if health.groups().iter().any(|group| group.stalled_ms.is_some()) {
-        ("NO COMMITS", Tone::Bad)
-    } else if overview.leader.and_then(|slot| model.shown().node(slot)).is_some_and(|node| !node.live()) {
-        ("UNREACHABLE", Tone::Bad)
-    } else {
-        ("quorum OK", good)
-    };
     let world = model.shown();
-    let leader = overview.leader.and_then(|slot| world.node(slot)).map_or("no leader", |n| &n.name);
+    let findings = if model.is_teaching() { Vec::new() } else { world.problems() };
+    let (tone, verdict) = verdict::verdict(model, overview, &findings);
+    let leader = overview.leader.and_then(|slot| world.node(slot));
+    let leader = leader.map_or_else(|| "no leader in".to_owned(), |node| format!("{} leads", node.name));
     let (width, height) = (canvas.width(), canvas.height());
     canvas.text(0, Tone::Warn, &format!("too small: {COLUMNS_MIN}x{ROWS_MIN} needed, now {width}x{height}"));
-    canvas.text(1, tone, &format!("{leader} {} {quorum} {}/{} live", overview.term, world.live(), world.members()));
+    canvas.text(1, tone, &format!("{verdict}, {leader} term {}", overview.term.0));
     canvas.text(
         2,
         Tone::Dim,

@@ -14,16 +14,18 @@ use raftdeck_types::{JobState, ordered::Order as _};
 use ratatui::layout::Margin;
 
 use super::{
-    SLOW_US,
-    canvas::{Canvas, Line},
-    groups, is_lit, log_bar,
+    SLOW_US, groups, is_lit, log_bar,
     node_state::{self, side},
+    widgets::{
+        canvas::{Canvas, Line},
+        table::{self, Table, tint_row},
+    },
 };
 use crate::{
     model::{Hit, Model, view::Pane},
     style::{
-        text::{count, fit, natural, span_us, width},
-        theme::Tone,
+        text::{count, grouped, natural, shorten, span_us, width},
+        theme::{Surface, Tone},
     },
     world::{
         fact::{NEVER, Slot},
@@ -42,9 +44,6 @@ const BAR: usize = 8;
 /// The greatest width of a column. Only the last one can be wider.
 const COLUMN_MAX: usize = 17;
 
-/// Between two columns.
-const GAP: &str = "  ";
-
 /// A text and its meaning.
 type Cell = (String, Tone);
 
@@ -52,7 +51,7 @@ struct Column {
     title: &'static str,
     /// If not all columns fit, the one with the greatest weight is left out first, one of weight 0 never.
     weight: u8,
-    /// Its least width. A column does not become narrower when its values do.
+    /// Its least width.
     width: usize,
     is_number: bool,
     cell: fn(&Row<'_>) -> Cell,
@@ -69,21 +68,22 @@ const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>
 const LOG: &str = "log";
 const STATE: &str = "state";
 
-/// The bar of the log takes a part of the width that the other columns leave, up to this.
+/// The bar of the log takes the width that the other columns leave, up to this.
 const LOG_CELLS_MAX: usize = 44;
+const LOG_CELLS_USUAL: usize = 12;
 
-const NAME: Column = text("", 0, 5, |row| row.name());
-const ROLE: Column = text("role", 0, 9, |row| node_state::role(row.model, row.overview, row.slot));
+const NAME: Column = text("", 0, 2, |row| row.name());
+const ROLE: Column = text("role", 0, 8, |row| node_state::role(row.model, row.overview, row.slot));
 const TERM: Column = number("term", 0, 4, |row| row.term());
-const LOG_BAR: Column = text(LOG, 0, 10, |_| none());
-const COMMIT: Column = number("commit", 1, 6, |row| row.reported(|status| plain(status.commit.to_string())));
-const TROUBLE: Column = text(STATE, 0, 28, |row| row.state());
+const LOG_BAR: Column = text(LOG, 0, 8, |_| none());
+const COMMIT: Column = number("commit", 1, 6, |row| row.reported(|status| plain(grouped(status.commit))));
+const TROUBLE: Column = text(STATE, 0, 7, |row| row.state());
 
 const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 
 /// Role, term and log are those of the selected group.
 const BRIEF_WITH_GROUPS: [Column; 7] =
-    [NAME, text("leads", 0, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
+    [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 
 /// The columns in the order of the screen. The last one gets the remaining width.
 const DETAILED: [Column; 17] = [
@@ -123,30 +123,29 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let hidden = world.slots().filter(|(slot, _)| rows.iter().all(|shown| shown.slot != *slot));
     let (tone, summary) = summary(model, overview, &Vec::from_iter(hidden.map(row)));
     canvas.frame(Pane::Nodes.title(), Tone::Dim, "");
-
-    // The titles of the columns are in the border, which saves a row. A long summary takes their place.
     let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
-    let summary = if summary.is_empty() { summary } else { format!(" {summary} ") };
-    let summary_start = canvas.width().saturating_sub(width(&summary));
-    canvas.text_at(summary_start, 0, tone, &summary);
-    let columns = columns(model, &rows, canvas.width());
-    let mut start = 1;
-    for (column, cells) in &columns {
-        let is_of_group = world.has_groups() && [ROLE.title, LOG].contains(&column.title);
-        let title = if is_of_group { format!("{} {}", world.group(), column.title) } else { column.title.to_owned() };
-        let at = start + if column.is_number { cells.saturating_sub(title.len()) } else { 0 };
-        if !title.is_empty() && at + title.len() < summary_start {
-            canvas.text_at(at, 0, Tone::Plain, &format!(" {title} "));
-        }
-        start += cells + GAP.len();
-    }
+    let table = fitted(model, &rows, canvas.width());
+    table.draw_titles_in_border(Pane::Nodes.title(), "", &mut canvas);
     for (at, row) in rows.iter().enumerate() {
-        canvas.line(1 + at, line(row, &columns));
+        let is_selected = row.slot.0 == model.cursor;
+        if is_selected {
+            canvas.row(1 + at).fill(model.skin.surface(Surface::Card));
+        }
+        tint_row(&mut canvas, 1 + at, row.tone());
+        let margin = table::margin(&model.skin, is_selected, model.marked.contains(&row.slot));
+        canvas.line(1 + at, table.row(margin, |column| row.cell(column)));
         canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot));
+    }
+    if !summary.is_empty() {
+        canvas.overlay_right(
+            1,
+            canvas.height().saturating_sub(1),
+            model.skin.span(tone, format!(" {summary} ")).into(),
+        );
     }
 }
 
-/// Returns the text at the right of the title.
+/// Returns the text in the lower border.
 fn summary(model: &Model, overview: &Overview, hidden: &[Row<'_>]) -> (Tone, String) {
     let troubled = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
     if !model.marked.is_empty() {
@@ -180,67 +179,31 @@ pub(super) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
     (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
 }
 
-/// Returns the columns that fit, each with its width.
-fn columns(model: &Model, rows: &[Row<'_>], room: usize) -> Vec<(&'static Column, usize)> {
-    let wide = |column: &Column| {
-        let widest = rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
-        match column.title {
-            STATE => column.width,
-            _ => widest.clamp(column.width, COLUMN_MAX),
-        }
-    };
+fn fitted(model: &Model, rows: &[Row<'_>], room: usize) -> Table<&'static Column> {
+    let world = model.shown();
+    let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
     let all: &[Column] = if model.zoom {
         &DETAILED
-    } else if model.shown().has_groups() {
+    } else if world.has_groups() {
         &BRIEF_WITH_GROUPS
     } else {
         &BRIEF
     };
-    let mut columns: Vec<(&Column, usize)> = all.iter().map(|column| (column, wide(column))).collect();
-    let total = |columns: &[(&Column, usize)]| columns.iter().map(|(_, wide)| GAP.len() + wide).sum::<usize>();
-    while total(&columns) > room {
-        let heaviest = (0..columns.len()).max_by_key(|at| columns[*at].0.weight);
-        let Some(heaviest) = heaviest.filter(|at| columns[*at].0.weight > 0) else { break };
-        columns.remove(heaviest);
-    }
-    let spare = room.saturating_sub(total(&columns));
-    if let Some((_, cells)) = columns.iter_mut().find(|(column, _)| column.title == LOG) {
-        *cells = (*cells + spare * 2 / 3).min(LOG_CELLS_MAX);
-    }
-    let left = room.saturating_sub(total(&columns));
-    if let Some((_, wide)) = columns.last_mut() {
-        *wide += left;
-    }
-    columns
-}
-
-fn line(row: &Row<'_>, columns: &[(&Column, usize)]) -> Line<'static> {
-    let model = row.model;
-    let skin = &model.skin;
-    let is_chosen = row.slot.0 == model.cursor;
-    let mark = if model.marked.contains(&row.slot) { skin.glyphs.marked } else { " " };
-    let cursor = if is_chosen { skin.glyphs.cursor } else { " " };
-    let mut line = Line::from(vec![skin.span(Tone::Focus, cursor), skin.span(Tone::You, mark)]);
-    for (at, (column, cells)) in columns.iter().enumerate() {
-        if column.title == LOG
-            && let Some(difference) = row.difference()
-        {
-            let tone = if row.node.live() && row.overview.leader.is_some() { Tone::Good } else { Tone::Dim };
-            line.extend(log_bar::spans(skin, difference, tone, *cells));
-        } else {
-            let (text, mut tone) = (column.cell)(row);
-            if at == 0 && (is_chosen || is_lit(model, row.node)) {
-                // The cursor covers only the name, so that the row keeps its colours.
-                tone = Tone::Cursor;
-            } else if !row.node.live() && tone == Tone::Plain {
-                // The values of a node that does not report are old.
-                tone = Tone::Dim;
-            }
-            line.push_span(skin.span(tone, fit(&text, *cells, column.is_number)));
-        }
-        line.push_span(GAP);
-    }
-    line
+    let measured = all.iter().map(|column| table::Column {
+        key: column,
+        title: match column.title {
+            LOG | "role" if world.has_groups() => format!("{} {}", world.group(), column.title),
+            title => title.to_owned(),
+        },
+        width: widest(column).clamp(column.width, COLUMN_MAX),
+        is_number: column.is_number,
+        weight: column.weight,
+    });
+    let mut table = Table::new(measured.collect(), 2, room);
+    table.widen(|column| column.title == LOG, LOG_CELLS_USUAL);
+    table.widen(|column| column.title == STATE, all.last().map_or(0, widest));
+    table.widen(|column| column.title == LOG, LOG_CELLS_MAX);
+    table
 }
 
 /// Returns the nodes that fit into so many rows, in the chosen order.
@@ -266,6 +229,41 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
+    /// The tone of the whole row.
+    fn tone(&self) -> Tone {
+        match node_state::role(self.model, self.overview, self.slot) {
+            (_, Tone::Bad) => Tone::Bad,
+            _ => self.state().1,
+        }
+    }
+
+    fn cell(&self, column: &table::Column<&'static Column>) -> Line<'static> {
+        let (model, skin) = (self.model, &self.model.skin);
+        if column.key.title == LOG
+            && self.difference().is_some()
+            && let Some(bar) = log_bar::spans(model, self.overview, self.node, column.width)
+        {
+            return bar.into();
+        }
+        let (text, tone) = (column.key.cell)(self);
+        let is_name = tone == Tone::Title;
+        let is_selected = self.slot.0 == model.cursor;
+        Line::from(match tone {
+            // Without a background for the row, the cursor covers only the name, so that the row keeps its colours.
+            _ if is_name && (is_lit(model, self.node) || (is_selected && !skin.is_painted())) => {
+                skin.span(Tone::Cursor, text)
+            }
+            _ if is_name && self.tone() == Tone::Bad => skin.span(Tone::Bad, text),
+            // The values of a node that does not report are old.
+            Tone::Plain if !self.node.live() => skin.span(Tone::Dim, text),
+            Tone::Good => skin.strong(tone, text),
+            _ if column.key.title == STATE && self.tone() == Tone::Bad => {
+                skin.span(Tone::Bad, shorten(&text, column.width))
+            }
+            _ => skin.span(tone, shorten(&text, column.width)),
+        })
+    }
+
     fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
         self.replica().map_or_else(none, cell)
     }
@@ -279,7 +277,7 @@ impl Row<'_> {
     }
 
     fn name(&self) -> Cell {
-        plain(self.model.shown().short_name(&self.node.name, COLUMN_MAX))
+        (self.model.shown().short_name(&self.node.name, COLUMN_MAX), Tone::Title)
     }
 
     fn led_groups(&self) -> Cell {
@@ -303,7 +301,7 @@ impl Row<'_> {
             .live_status()
             .is_some_and(|status| self.has_faults() && status.faults.iter().all(|own| fault::cut(own).is_some()));
         let trouble = match side(self.overview, self.node) {
-            Some((_, Tone::Bad)) if self.node.live() => ("cut off".into(), Tone::Bad),
+            Some(Tone::Bad) if self.node.live() => ("cut off".into(), Tone::Bad),
             // The majority has the other ends of the cut links, and works.
             Some(_) if has_only_cuts => none(),
             _ => self.fault(),
@@ -314,9 +312,9 @@ impl Row<'_> {
                 parts.push((format!("{} in conflict", count(entries)), Tone::Bad));
             }
             Some(Difference { behind: entries @ 1.., .. }) => {
-                parts.push((format!("{} behind", count(entries)), Tone::Warn));
+                parts.push((format!("{} behind", grouped(entries)), Tone::Warn));
             }
-            Some(_) if parts.is_empty() => return plain("in sync".into()),
+            Some(_) if parts.is_empty() => return ("in sync".into(), Tone::Dim),
             _ => {}
         }
         let Some((_, tone)) = parts.first() else { return none() };
@@ -337,10 +335,7 @@ impl Row<'_> {
     }
 
     fn term(&self) -> Cell {
-        self.reported(|status| {
-            let differs = self.node.live() && status.term != self.overview.term.0;
-            (status.term.to_string(), if differs { Tone::Warn } else { Tone::Plain })
-        })
+        self.reported(|status| (status.term.to_string(), Tone::Term(status.term)))
     }
 
     /// Whether a node reports this problem of this one. Short peaks of lag and latency are normal under load.
@@ -402,7 +397,11 @@ impl Row<'_> {
 
     fn election_bar(&self) -> Cell {
         let status = self.replica().filter(|_| self.node.live());
-        status.and_then(|status| node_state::election_bar(self.model, status, BAR)).unwrap_or_else(none)
+        let Some((filled, tone)) = status.and_then(|status| node_state::election_bar(self.model, status, BAR)) else {
+            return none();
+        };
+        let glyphs = &self.model.skin.glyphs;
+        (glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(BAR - filled), tone)
     }
 
     fn fsync(&self) -> Cell {
@@ -436,8 +435,11 @@ impl Row<'_> {
         match (&self.node.conn, &self.node.status) {
             _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
             (Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("other cluster".into(), Tone::Bad),
-            (Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }, _) => ("no process".into(), Tone::Warn),
             (Conn::Retrying { cause: Some(Disconnect::AccessRefused), .. }, _) => ("access refused".into(), Tone::Warn),
+            (Conn::Retrying { .. }, _) if !world.is_down(self.overview, self.node) && self.node.failed => {
+                ("not reachable from here".into(), Tone::Warn)
+            }
+            (Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }, _) => ("no process".into(), Tone::Warn),
             (Conn::Retrying { why, .. }, _) => (why.clone(), Tone::Warn),
             (Conn::Silent { .. }, _) => ("no contact".into(), Tone::Warn),
             (Conn::Foreign(cluster), _) => (format!("belongs to {cluster}"), Tone::Bad),
@@ -456,9 +458,8 @@ impl Row<'_> {
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }
-                let tone = side(self.overview, self.node)
-                    .filter(|(_, tone)| *tone == Tone::Good)
-                    .map_or(Tone::Bad, |_| Tone::Warn);
+                let tone =
+                    side(self.overview, self.node).filter(|tone| *tone == Tone::Good).map_or(Tone::Bad, |_| Tone::Warn);
                 let age = world.now.run_ms.saturating_sub(at.run_ms);
                 let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
                     None | Some(NEVER) => String::new(),

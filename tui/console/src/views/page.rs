@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    canvas::{Canvas, Line},
     list::{title, trouble},
+    widgets::canvas::{Canvas, Line},
 };
 use crate::{
     model::{Model, listing::Part},
@@ -67,7 +67,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let rows = lines().skip(top).flat_map(|(label, is_first, tone, line)| {
         fold(line, width.saturating_sub(indent(label))).into_iter().enumerate().map(move |(at, text)| {
             let shown = if is_first && at == 0 { format!(" {label}") } else { String::new() };
-            Line::from(vec![skin.span(Tone::Title, fit(&shown, indent(label), false)), skin.span(tone, text)])
+            Line::from(vec![skin.span(Tone::Dim, fit(&shown, indent(label), false)), skin.span(tone, text)])
         })
     });
     canvas.frame(&name, Tone::Dim, &(filter + &place)).lines(rows);

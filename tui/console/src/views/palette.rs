@@ -1,6 +1,6 @@
 //! The list of `:`: all actions and verbs by name, with their keys; or what may follow in a command line.
 
-use super::canvas::{Canvas, Line, Span, edited, labelled, window};
+use super::widgets::canvas::{Canvas, Line, Span, edited, labelled, window};
 use crate::{
     model::{Model, Palette},
     style::{

@@ -2,11 +2,9 @@
 
 use raftdeck_control::cluster::diagnosis::{Finding, Kind, injected};
 use raftdeck_shared::ids::NodeId;
-use ratatui::layout::Rect;
 
-use super::{WIDTH_LARGE, canvas::Canvas, events, groups, links, log_entries, nodes, picture::Picture};
+use super::{events, groups, links, log_entries, nodes, picture::Picture, problems, verdict, widgets::canvas::Canvas};
 use crate::{
-    lists::problems,
     model::{Hit, Model, bindings::Action, view::Pane},
     style::theme::Tone,
     world::{node::Node, overview::Overview},
@@ -26,11 +24,11 @@ impl Panes<'_> {
         // On the stage, the picture stands for both the nodes and the links.
         let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_stage());
         let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
-        let canvas = canvas.with_frames(Tone::Dim, if has_focus { Tone::Focus } else { Tone::Title });
+        // The nodes have the focus nearly always, and their cursor shows it.
+        let canvas = canvas.with_focus(has_focus && model.focus != Pane::Nodes);
         canvas.drawn.hits.push((canvas.area, Hit::Pane(which)));
-        let has_election = canvas.screen_width() >= WIDTH_LARGE && model.is_stage() && !model.zoom;
         match which {
-            _ if is_picture(which) && model.shows_matrix => links::draw(model, overview, !has_election, canvas),
+            _ if is_picture(which) && model.shows_matrix => links::draw(model, overview, canvas),
             _ if is_picture(which)
                 && let Some(picture) = Picture::new(model, overview, canvas.area) =>
             {
@@ -38,7 +36,7 @@ impl Panes<'_> {
             }
             Pane::Nodes => nodes::draw(model, overview, canvas),
             Pane::Logs => log_entries::draw(model, overview, self.has_job_line(), canvas),
-            Pane::Links => links::draw(model, overview, !has_election, canvas),
+            Pane::Links => links::draw(model, overview, canvas),
             Pane::Groups => groups::draw(model, overview, canvas),
             Pane::Events => events::draw(model, canvas),
         }
@@ -55,69 +53,32 @@ impl Panes<'_> {
         let world = model.shown();
         let key = |name| model.keys.label(name);
         if !model.is_stage() {
-            return (
-                Tone::Dim,
-                format!("{} replay  {} enlarge  {} matrix", key("slow-replay"), key("stage"), key("matrix")),
-            );
+            return (Tone::Dim, format!("{} replays  {} enlarges", key("slow-replay"), key("stage")));
         }
         let statuses = Vec::from_iter(world.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
         let faults = injected::describe(&statuses, &|id| world.name(NodeId(id)));
         let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
+        let may_heal = model.is_live() && model.lesson.is_none() && model.allows(Action::Heal);
+        // The picture itself shows a partition, so its title needs only the remedy.
+        let is_only_partition = !world.seating.sides.is_empty() && world.faults().1 == 0;
+        let mut down = world.slots().filter(|(_, node)| world.is_down(overview, node));
+        let restart =
+            down.find_map(|(slot, _)| problems::restart_advice(model, slot)).filter(|_| model.lesson.is_none());
         if let Some(change) = nodes::change_of_members(model, overview) {
             (Tone::Warn, change)
-        } else if !faults.is_empty() && model.is_live() && model.lesson.is_none() && model.allows(Action::Heal) {
+        } else if !faults.is_empty() && is_only_partition {
+            (Tone::Plain, if may_heal { format!("{} heals", key("heal")) } else { String::new() })
+        } else if !faults.is_empty() && may_heal {
             (Tone::Bad, format!("{faults} ({} heals)", key("heal")))
         } else if !faults.is_empty() {
             (Tone::Bad, faults)
+        } else if let Some(advice) = restart {
+            (Tone::Plain, advice)
         } else if let Some(problem) = problem {
-            (problems::tone(problem), format!("{}: {}", problem.object, problem.headline()))
+            (verdict::tone(problem), format!("{}: {}", problem.object, problem.headline()))
         } else {
             (Tone::Dim, if world.is_slow_motion() { "slow motion".into() } else { String::new() })
         }
-    }
-}
-
-/// Panes below each other, which share their borders.
-pub(super) struct Stack<'a> {
-    canvas: Canvas<'a>,
-    used: u16,
-}
-
-impl<'a> Stack<'a> {
-    pub(super) fn new(canvas: Canvas<'a>) -> Stack<'a> {
-        Stack { canvas, used: 0 }
-    }
-
-    /// Draws a pane of so many rows, with its upper border and without its lower one.
-    pub(super) fn push(&mut self, rows: usize, draw: impl FnOnce(Canvas<'_>)) {
-        if rows == 0 {
-            return;
-        }
-        let area = Rect { y: self.canvas.area.y + self.used, height: rows as u16 + 1, ..self.canvas.area };
-        let mut part = self.canvas.part(area).with_frames(Tone::Dim, Tone::Title);
-        let dividers = part.dividers_in_first_row();
-        draw(part.below(0));
-        part.restore_dividers(&dividers);
-        if self.used > 0 {
-            part.join_to_frame_above();
-        }
-        self.used += rows as u16;
-    }
-
-    /// The same for two panes side by side. The left one has this width without the border between them.
-    pub(super) fn push_pair(
-        &mut self,
-        rows: usize,
-        width: u16,
-        draw_left: impl FnOnce(Canvas<'_>),
-        draw_right: impl FnOnce(Canvas<'_>),
-    ) {
-        self.push(rows, |mut canvas| {
-            let right = Rect { x: canvas.area.x + width, ..canvas.area };
-            draw_left(canvas.part(Rect { width: width + 1, ..canvas.area }));
-            draw_right(canvas.part(right));
-            canvas.part(right).join_to_frame_at_left();
-        });
     }
 }
 

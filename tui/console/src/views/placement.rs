@@ -1,6 +1,6 @@
 //! Draws the placement view.
 
-use super::canvas::Canvas;
+use super::widgets::canvas::Canvas;
 use crate::{
     model::{Model, view::View},
     style::theme::Tone,

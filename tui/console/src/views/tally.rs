@@ -1,28 +1,43 @@
-//! The line of the demo that counts its jobs, and says whether the cluster has lost one or completed one twice.
+//! The words of the demo that count its jobs, and say whether the cluster has lost one or completed one twice.
 
 use raftdeck_control::ledger::Tally;
 
-use super::canvas::{Canvas, Line, Span};
+use super::widgets::canvas::{Line, Span};
 use crate::{model::Model, style::theme::Tone};
 
-/// From this width on, the line also counts the jobs that have not completed.
-const WIDTH_WORDY: usize = 120;
-
-pub(super) fn draw(model: &Model, tally: &Tally, mut canvas: Canvas<'_>) {
+/// Returns as much of the tally as fits into `room` cells. The two promises always stay.
+pub(super) fn line(model: &Model, tally: &Tally, room: usize) -> Line<'static> {
     let skin = &model.skin;
-    let mut counts = format!(" So far: {} acknowledged, {} completed", tally.acknowledged, tally.completed);
-    if canvas.width() >= WIDTH_WORDY {
-        counts += &format!(", {} failed or cancelled, {} under way", tally.ended_otherwise, tally.open());
-    }
     let promise = |count: u64, what: &str| {
         let (tone, mark) = if count == 0 { (Tone::Good, skin.glyphs.good) } else { (Tone::Bad, skin.glyphs.bad) };
-        skin.span(tone, format!("  {mark} {count} {what}"))
+        skin.strong(tone, format!("{mark} {count} {what}"))
     };
-    let mut line = Line::from(Span::raw(counts));
-    if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
-        line.extend([promise(tally.lost, "lost"), promise(tally.completed_twice, "completed twice")]);
+    let promises = if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
+        Line::from(vec![
+            promise(tally.lost, "lost"),
+            Span::raw("  "),
+            promise(tally.completed_twice, "completed twice"),
+        ])
     } else {
-        line.push_span(skin.span(Tone::Warn, "  cannot tell without a quorum"));
+        skin.span(Tone::Warn, "cannot tell without a quorum").into()
+    };
+    let mut counts = vec![(tally.acknowledged, "acknowledged"), (tally.completed, "completed")];
+    counts.extend((tally.ended_otherwise > 0).then_some((tally.ended_otherwise, "failed or cancelled")));
+    counts.push((tally.open(), "in progress"));
+
+    let mut line = Line::default();
+    for (count, what) in counts {
+        let opening = skin.span(Tone::Dim, if line.spans.is_empty() { "so far: " } else { "" });
+        let part = Line::from(vec![
+            opening,
+            skin.span(Tone::Title, count.to_string()),
+            skin.span(Tone::Dim, format!(" {what}  ")),
+        ]);
+        if line.width() + part.width() + promises.width() > room {
+            break;
+        }
+        line.extend(part.spans);
     }
-    canvas.line(0, line);
+    line.extend(promises.spans);
+    line
 }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use ratatui::layout::Rect;
 
-use super::canvas::Canvas;
+use super::widgets::canvas::Canvas;
 use crate::{
     model::Model,
     style::{text::width, theme::Tone},
@@ -31,7 +31,7 @@ fn label(model: &Model, mark: Mark) -> (Tone, String) {
         Mark::Down => (Tone::Warn, format!("{} down", glyphs.down)),
         Mark::Fault => (Tone::Warn, format!("{} fault", glyphs.cross)),
         Mark::Broken => (Tone::Bad, format!("{} BROKEN", glyphs.down)),
-        Mark::Elected(term) => (Tone::Plain, format!("{} term {}", glyphs.leader, term.0)),
+        Mark::Elected(term) => (Tone::Term(term.0), format!("{} term {}", glyphs.leader, term.0)),
         Mark::Healed => (Tone::Plain, "healed".into()),
         Mark::Restarted => (Tone::Plain, "restart".into()),
     }

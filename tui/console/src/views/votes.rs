@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
 use raftdeck_types::ordered::Order as _;
 
-use super::canvas::{Line, Span, labelled};
+use super::widgets::canvas::{Line, Span, labelled};
 use crate::{
     model::Model,
     style::{
@@ -33,7 +33,7 @@ pub(super) fn row(
         let vote = voter.id.and_then(|id| Some((id, election.answer(candidate, id)?)));
         let (mark, tone) = match vote {
             Some((id, vote)) if vote.refusal() == VoteRefusal::None => match election.is_late(candidate, id) {
-                true => ("late", Tone::Dim),
+                true => ("(yes)", Tone::Dim),
                 false => ("yes", Tone::Good),
             },
             Some(_) => ("no", Tone::Warn),

@@ -1,18 +1,21 @@
-//! The graph of the overview: completed jobs as an area, submitted ones as a line, and failed attempts as crosses.
+//! The graph of the overview. Completed jobs grow upwards and submitted ones downwards, on one scale, above a strip of failures.
 //!
-//! While the workers keep up, the line lies on the area. A gap between them is a backlog that grows.
+//! While the workers keep up, the two areas mirror each other. A low graph leaves out the submitted jobs.
 
-use ratatui::layout::{Position, Rect};
+use raftdeck_look::font;
+use ratatui::layout::{Constraint::Length, Margin, Rect};
 
 use super::{
-    braille::{self, DOTS},
-    canvas::{Canvas, Line, Span},
-    timeline,
+    FILL, bands, rows, tally,
+    widgets::{
+        canvas::{Canvas, Line, Span},
+        graph::{self, Growth},
+    },
 };
 use crate::{
     model::{Model, range::Range},
     style::{
-        text::{count, rate},
+        text::{count, fit, rate},
         theme::Tone,
     },
     world::{
@@ -21,114 +24,113 @@ use crate::{
     },
 };
 
-const TITLE: &str = "Jobs/s";
+const TITLE: &str = "Jobs per second";
 
-/// The cells at the left for the numbers of the vertical axis.
-const LABEL_CELLS: u16 = 5;
+/// The cells at the left for the present rates, and then for the numbers of the vertical axis.
+const LEGEND_CELLS: u16 = 17;
+const AXIS_CELLS: u16 = 5;
 
-/// A narrower pane has shorter words in its title.
-const WIDTH_WORDY: usize = 62;
+/// The least rows of a graph that has the submitted jobs, and of one whose legend has large digits.
+const ROWS_MIRRORED: u16 = 9;
+const ROWS_LARGE_DIGITS: u16 = 11;
 
-const DOT_COLUMNS: usize = DOTS.len();
-const DOT_ROWS: usize = DOTS[0].len();
+/// The backlog grows if this much more is submitted than completed, and at least one job a second more.
+const GROWTH_FACTOR: f64 = 1.3;
 
 pub(super) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) {
     let world = model.shown();
-    let range = Range::of_overview(world);
+    let present = world.work_per_s().filter(|_| world.live() > 0);
+    let inside = canvas.area.inner(Margin::new(1, 1));
+    if inside.is_empty() {
+        return;
+    }
+    let is_mirrored = inside.height >= ROWS_MIRRORED;
+    let note = match (&model.tally, present) {
+        (Some(tally), _) => tally::line(model, tally, canvas.width().saturating_sub(TITLE.len() + 9)),
+        (None, Some(work)) if !is_mirrored => submitted_note(model, work),
+        (None, _) => Line::default(),
+    };
+    canvas.panel(TITLE, note);
+
+    // A mirrored graph keeps its first row for the labels of the bands.
+    let labels_height = u16::from(is_mirrored);
+    let submitted_height = if is_mirrored { (inside.height - 2) / 2 } else { 0 };
+    let [_, completed, submitted, failures] =
+        rows(inside, [Length(labels_height), FILL, Length(submitted_height), Length(1)]);
     // A few attempts fail in any healthy cluster.
     let is_failing =
         queues.iter().any(|queue| queue.problem.is_some() && queue.status.is_some_and(|status| failed(status) > 0));
-    let failed_tone = if is_failing { Tone::Bad } else { Tone::Dim };
-
-    let inside = canvas.frame(TITLE, Tone::Dim, "").area;
-    let legend = legend(model, failed_tone, canvas.width() >= WIDTH_WORDY);
-    canvas.part(Rect { y: canvas.area.y, height: 1, ..inside }).overlay(TITLE.len() + 2, 0, legend);
-
-    let plot = Rect {
-        x: inside.x + LABEL_CELLS,
-        width: inside.width.saturating_sub(LABEL_CELLS + 1),
-        height: inside.height.saturating_sub(1),
-        ..inside
-    };
-    if plot.is_empty() {
-        return;
+    if let Some(work) = present {
+        let legend = |area: Rect| Rect { x: area.x + 2, width: LEGEND_CELLS - 2, ..area };
+        let is_large = inside.height >= ROWS_LARGE_DIGITS;
+        draw_rate("completed", work.completed, Tone::Good, is_large, canvas.part(legend(completed)));
+        draw_rate("submitted", work.submitted, Tone::Dim, is_large, canvas.part(legend(submitted)));
+        let tone = if is_failing { Tone::Warn } else { Tone::Dim };
+        draw_rate("failed", work.failed, tone, false, canvas.part(legend(failures)));
     }
-    let series = world.work_series(range.ms / 1000, usize::from(plot.width) * DOT_COLUMNS);
-    let peak =
-        series.iter().flatten().map(|work| work.submitted.max(work.completed).max(work.failed)).fold(0.0, f64::max);
-    if peak > 0.0 {
-        let top = scale(peak);
-        canvas.text_at(1, plot.height.into(), Tone::Dim, "   0");
-        canvas.text_at(1, 1, Tone::Dim, &format!("{:>4}", count(top)));
-        draw_series(model, &series, top as f64, failed_tone, canvas.part(plot));
+
+    let left = LEGEND_CELLS + AXIS_CELLS;
+    let plot = |area: Rect| Rect { x: area.x + left, width: area.width.saturating_sub(left + 1), ..area };
+    let range = Range::of_overview(world);
+    let series = world.work_series(range.ms / 1000, plot(inside).width.into());
+    let values = |of: fn(&Work) -> f64| series.iter().map(move |work| work.as_ref().map(of));
+    let highest = |work: &Work| if is_mirrored { work.completed.max(work.submitted) } else { work.completed };
+    let top = scale(graph::ceiling(series.iter().flatten().map(highest)));
+
+    let bands = bands::Bands::new(model, range, plot(inside));
+    bands.draw_faults(&mut canvas);
+    graph::draw_area(values(|work| work.completed), top, Tone::Good, Growth::Up, canvas.part(plot(completed)));
+    graph::draw_area(values(|work| work.submitted), top, Tone::Dim, Growth::Down, canvas.part(plot(submitted)));
+    let failures_top = values(|work| work.failed).flatten().fold(top / 2.0, f64::max);
+    graph::draw_area(values(|work| work.failed), failures_top, Tone::Warn, Growth::Up, canvas.part(plot(failures)));
+    bands.draw_elections(&mut canvas);
+    bands.draw_labels(is_mirrored, &mut canvas);
+
+    if series.iter().flatten().any(|work| *work != Work::default()) {
+        let top = count(top as u64);
+        let mut ticks = vec![(completed.bottom().saturating_sub(1), "0"), (completed.y, &*top)];
+        ticks.extend(is_mirrored.then(|| (submitted.bottom() - 1, &*top)));
+        for (y, text) in ticks {
+            let place = Rect { x: inside.x + LEGEND_CELLS, y, width: AXIS_CELLS - 1, height: 1 };
+            canvas.part(place).text(0, Tone::Dim, &fit(text, place.width.into(), true));
+        }
     } else if series.iter().any(Option::is_some) {
-        canvas.part(plot).text(usize::from(plot.height) / 2, Tone::Dim, &format!("no work in the last {}", range.name));
-    }
-
-    let mut axis = canvas.part(Rect { y: plot.bottom(), height: 1, ..plot });
-    axis.text(0, Tone::Dim, &model.skin.glyphs.shaft.repeat(plot.width.into()));
-    let now_ms = world.now.unix_ms;
-    timeline::draw_marks(model, &world.timeline, &(now_ms.saturating_sub(range.ms)..=now_ms), axis);
-    canvas.text_at(1, inside.height.into(), Tone::Dim, &format!("{:>4}", format!("-{}", range.name)));
-}
-
-/// Rounds a rate up to a number with one significant digit.
-fn scale(peak: f64) -> u64 {
-    let peak = (peak.ceil() as u64).max(1);
-    let decade = 10_u64.pow(peak.ilog10());
-    peak.div_ceil(decade).saturating_mul(decade)
-}
-
-/// Draws the jobs of each point in time. `top` is the rate at the upper edge.
-fn draw_series(model: &Model, series: &[Option<Work>], top: f64, failed_tone: Tone, mut canvas: Canvas<'_>) {
-    let glyphs = &model.skin.glyphs;
-    let rows = canvas.height();
-    let height = |per_s: f64| ((per_s / top * (rows * DOT_ROWS) as f64).ceil() as usize).min(rows * DOT_ROWS);
-    for (column, points) in series.chunks(DOT_COLUMNS).enumerate() {
-        let mut area = vec![0; rows];
-        let mut line = vec![0; rows];
-        for (work, dots) in points.iter().zip(DOTS) {
-            let Some(work) = work else { continue };
-            let set = |cells: &mut [u8], level: usize| {
-                cells[rows - 1 - level / DOT_ROWS] |= dots[DOT_ROWS - 1 - level % DOT_ROWS];
-            };
-            (0..height(work.completed)).for_each(|level| set(&mut area, level));
-            set(&mut line, height(work.submitted).saturating_sub(1));
-        }
-        let keeps_up =
-            points.iter().flatten().all(|work| height(work.submitted).abs_diff(height(work.completed)) < DOT_ROWS);
-        for (row, (area, line)) in area.into_iter().zip(line).enumerate() {
-            let (tone, dots, ascii) = match (area, line) {
-                (0, 0) => continue,
-                (_, 0) => (Tone::Good, area, ':'),
-                // A cell has one colour, so a line that lies on the area is drawn as its edge.
-                (1.., _) if keeps_up => (Tone::Good, area | line, ':'),
-                _ => (Tone::Focus, area | line, '-'),
-            };
-            let position = Position::new(canvas.area.x + column as u16, canvas.area.y + row as u16);
-            canvas.cell(position, tone, if glyphs.has_braille { braille::character(dots) } else { ascii });
-        }
-        let failed = points.iter().flatten().map(|work| work.failed).fold(0.0, f64::max);
-        // A cross fills a cell, which would overstate a few failures among many jobs.
-        let is_visible = failed_tone == Tone::Bad || height(failed) > DOT_ROWS / 2;
-        if is_visible && let Some(level) = height(failed).checked_sub(1) {
-            canvas.text_at(column, rows - 1 - level / DOT_ROWS, failed_tone, glyphs.cross);
-        }
+        let text = model.skin.span(Tone::Dim, format!("no work in the last {}", range.name));
+        canvas.part(plot(completed)).overlay_centred(usize::from(completed.height) / 2, text.into());
     }
 }
 
-/// Names the three series, each with its present rate.
-fn legend(model: &Model, failed_tone: Tone, is_wordy: bool) -> Line<'static> {
+fn submitted_note(model: &Model, work: Work) -> Line<'static> {
     let skin = &model.skin;
-    let Some(work) = model.shown().work_per_s().filter(|_| model.shown().live() > 0) else { return Line::default() };
-    let [line, area] = if skin.glyphs.has_braille { ["⠒", "⣿"] } else { ["-", ":"] };
-    let [submitted, completed] = if is_wordy { ["submitted ", "completed "] } else { ["in", "done"] };
-    Line::from(vec![
-        skin.span(Tone::Focus, format!(" {line}")),
-        Span::raw(format!(" {} {submitted} ", rate(work.submitted))),
-        skin.span(Tone::Good, area),
-        Span::raw(format!(" {} {completed} ", rate(work.completed))),
-        skin.span(failed_tone, skin.glyphs.cross),
-        Span::raw(format!(" {} failed ", rate(work.failed))),
-    ])
+    let mut note = Line::from(vec![skin.span(Tone::Title, rate(work.submitted)), skin.span(Tone::Dim, " submitted")]);
+    if work.submitted > (work.completed * GROWTH_FACTOR).max(work.completed + 1.0) {
+        note.push_span(skin.span(Tone::Warn, ", so the backlog grows"));
+    }
+    note
+}
+
+/// Draws a present rate with its name, in the middle of the rows of its area.
+fn draw_rate(name: &'static str, per_s: f64, tone: Tone, is_large: bool, mut canvas: Canvas<'_>) {
+    let skin = canvas.skin;
+    let number = rate(per_s);
+    let digits = font::large(&number, 1).filter(|_| is_large && skin.glyphs.has_blocks);
+    let lines = match digits {
+        Some(digits) => {
+            let digits = digits.into_iter().map(|row| Span::styled(row, skin.shade(tone, 100)).into());
+            Vec::from_iter(std::iter::once(skin.span(tone, name).into()).chain(digits))
+        }
+        None => {
+            let number = fit(&number, canvas.width().saturating_sub(name.len() + 1), true);
+            vec![Line::from(vec![skin.span(tone, name), skin.strong(tone, number)])]
+        }
+    };
+    let top = canvas.height().saturating_sub(lines.len()) / 2;
+    canvas.below(top).lines(lines);
+}
+
+/// Rounds a rate up to a whole number with at most two significant digits.
+fn scale(ceiling: f64) -> f64 {
+    let ceiling = (ceiling.ceil() as u64).max(1);
+    let decade = 10_u64.pow(ceiling.ilog10().saturating_sub(1));
+    ceiling.div_ceil(decade).saturating_mul(decade) as f64
 }

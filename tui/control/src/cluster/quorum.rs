@@ -204,6 +204,9 @@ impl Network {
     /// The sets of running nodes between which no link works, the largest first. Empty unless there are several.
     pub fn sides(&self) -> Vec<Nodes> {
         let mut sides: Vec<Nodes> = Vec::new();
+        if self.cuts.is_empty() {
+            return sides;
+        }
         for &node in &self.up {
             let is_linked =
                 |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));

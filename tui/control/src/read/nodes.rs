@@ -124,7 +124,6 @@ impl<'a> Node<'a> {
             .field("zone", &*status.zone)
             .field("leads", (!status.groups.is_empty()).then_some(leads))
             .field("memory", memory)
-            .field("budget", status.memory.map(|memory| format!("{} MB", memory.budget_bytes / MB)))
             .toned(
                 "disk",
                 disk,

@@ -1,4 +1,5 @@
 //! How text looks: colours, marks, and its width in cells.
 
+pub mod glyphs;
 pub mod text;
 pub mod theme;

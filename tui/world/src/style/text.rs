@@ -18,6 +18,29 @@ pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, right: boo
     fit(&abbreviate(name, others, cells, '~'), cells, right)
 }
 
+/// Shortens a sentence to at most `cells` cells by leaving out its last clauses. It is cut only if its first clause is too long.
+pub fn shorten(text: &str, cells: usize) -> String {
+    const CLAUSE_STARTS: [&str; 9] = [": ", "; ", ", ", " (", " after ", " with ", " without ", " from ", " to "];
+    if width(text) <= cells {
+        return text.to_owned();
+    }
+    let ends = CLAUSE_STARTS.into_iter().flat_map(|start| text.match_indices(start)).map(|(end, _)| end);
+    // A few words alone, such as the name before a colon, say too little.
+    let is_useful = |end: &usize| (cells * 2 / 5..=cells).contains(&width(&text[..*end]));
+    ends.filter(is_useful).max().map_or_else(|| fit(text, cells, false), |end| text[..end].to_owned())
+}
+
+/// Formats a count with a comma between thousands, from five digits on: `9120`, `204,651`.
+pub fn grouped(n: u64) -> String {
+    let mut digits = n.to_string();
+    if n >= 10_000 {
+        for at in (1..digits.len()).rev().skip(2).step_by(3) {
+            digits.insert(at, ',');
+        }
+    }
+    digits
+}
+
 /// Breaks a text between words into lines of at most `cells` cells.
 pub fn wrap(text: &str, cells: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
@@ -94,6 +117,18 @@ mod tests {
         assert_eq!(fit("follower", 5, false), "foll~");
         assert_eq!(width(&fit("日本語", 4, false)), 4);
         assert_eq!(fit("abc", 0, false), "");
+    }
+
+    #[test]
+    fn a_sentence_loses_whole_clauses_first() {
+        let won = "n1 wins term 2 after 0.6s without a leader";
+        assert_eq!([50, 30, 20, 10].map(|cells| shorten(won, cells)), [won, &won[..25], &won[..14], "n1 wins t~"]);
+        assert_eq!(shorten("n2: its disk is almost full", 20), "n2: its disk is alm~");
+    }
+
+    #[test]
+    fn large_counts_have_commas() {
+        assert_eq!([9_120, 18_412, 204_651, 1_000_000].map(grouped), ["9120", "18,412", "204,651", "1,000,000"]);
     }
 
     #[test]

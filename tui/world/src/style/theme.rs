@@ -1,273 +1,98 @@
-//! Colours and marks.
+//! Turns meanings into colours.
 //!
-//! The views name the meaning of a cell ([`Tone`]) and its mark ([`Glyphs`]); only this file knows how they look. The
-//! default theme uses the terminal's own foreground, background and 16 colours. A colour only repeats what the text says.
+//! The views name what a cell means ([`Tone`], [`Surface`], [`Fill`]); only this file knows how that looks. A *painted* theme brings
+//! its own background, tints and gradients. The other themes leave the background to the terminal, and say the same with frames,
+//! reversed text and marks.
 //!
 //! `NO_COLOR` selects the mono theme, which has bold and reversed text only. The terminal library would handle `NO_COLOR` by
 //! a reset after each attribute, which would also remove the cursor, so this is switched off there.
 
-use std::{borrow::Cow, env};
+use std::borrow::Cow;
 
 use raftdeck_control::text::zone::Zone;
+use raftdeck_look::{
+    colour::Rgb,
+    palette::{self, BASIC_TERMS, Palette, term_place},
+    terminal::{self, Colours},
+};
 use ratatui::{
     buffer::Buffer,
     style::{Color, Modifier, Style},
-    symbols::border,
     text::Span,
 };
 
+use super::glyphs::{Glyphs, UNICODE};
 pub use raftdeck_control::text::tone::Tone;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Theme {
-    /// The terminal's own 16 colours, for a dark background.
+    /// Painted, unless the terminal has only 16 colours.
     #[default]
     Dark,
-    /// Darker colours, for a light background.
     Light,
-    /// Blue and orange instead of green and red; after Okabe and Ito.
+    /// Blue and orange instead of green and red.
     ColourBlind,
     Mono,
+    /// The terminal's own background and 16 colours.
+    Terminal,
 }
-
-/// The colours of a theme, by their ANSI numbers. Numbers below 16 are the terminal's own colours.
-struct Palette {
-    /// In the order of [`ROLES`].
-    roles: [u8; ROLES.len()],
-    /// Backgrounds that differ for neighbouring terms, each with a foreground that is readable on it. None is yellow or red, which
-    /// mean trouble.
-    terms: [(u8, u8); 6],
-    /// The background and the text, where those of the terminal cannot be relied on.
-    background: u8,
-    text: u8,
-}
-
-const DARK: Palette = Palette {
-    roles: [8, 6, 2, 3, 1, 5],
-    terms: [(15, 0), (12, 0), (13, 0), (10, 0), (7, 0), (14, 0)],
-    background: 233,
-    text: 252,
-};
-
-const LIGHT: Palette = Palette {
-    roles: [243, 25, 28, 130, 160, 90],
-    terms: [(153, 0), (183, 0), (25, 15), (157, 0), (90, 15), (250, 0)],
-    background: 231,
-    text: 234,
-};
-
-const COLOUR_BLIND: Palette = Palette {
-    roles: [244, 74, 39, 220, 208, 175],
-    terms: [(74, 0), (250, 0), (25, 15), (60, 15), (175, 0), (36, 0)],
-    background: 233,
-    text: 252,
-};
 
 /// The roles whose colours the config file can change.
 pub const ROLES: [&str; 6] = ["dim", "focus", "good", "warn", "bad", "you"];
 
 impl Theme {
     /// All themes, in the order of the key that changes them.
-    pub const ALL: [Theme; 4] = [Theme::Dark, Theme::Light, Theme::ColourBlind, Theme::Mono];
+    pub const ALL: [Theme; 5] = [Theme::Dark, Theme::Light, Theme::ColourBlind, Theme::Mono, Theme::Terminal];
 
     /// Its name on the command line and in the config file.
     pub fn name(self) -> &'static str {
-        ["dark", "light", "colour-blind", "mono"][self as usize]
+        ["dark", "light", "colour-blind", "mono", "terminal"][self as usize]
     }
 
     pub fn parse(name: &str) -> Result<Theme, String> {
         let found = Theme::ALL.into_iter().find(|theme| theme.name() == name);
-        found.ok_or_else(|| format!("{name:?} is no theme: dark, light, colour-blind, mono"))
+        found.ok_or_else(|| format!("{name:?} is no theme: {}", Theme::ALL.map(Theme::name).join(", ")))
     }
 
     /// Returns the mono theme if `NO_COLOR` is set or the terminal has no colours, and the light one if `COLORFGBG` says so.
     pub fn detect() -> Theme {
-        let no_color = env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
-        if no_color || env::var("TERM").is_ok_and(|terminal| lacks_colours(&terminal)) {
-            return Theme::Mono;
-        }
-        let is_light = env::var("COLORFGBG").is_ok_and(|colours| colours.ends_with(";7") || colours.ends_with(";15"));
-        if is_light { Theme::Light } else { Theme::Dark }
-    }
-
-    fn palette(self) -> &'static Palette {
-        match self {
-            Theme::Dark | Theme::Mono => &DARK,
-            Theme::Light => &LIGHT,
-            Theme::ColourBlind => &COLOUR_BLIND,
+        if Colours::detect() == Colours::None {
+            Theme::Mono
+        } else if terminal::is_light() {
+            Theme::Light
+        } else {
+            Theme::Dark
         }
     }
 }
 
-/// The marks. Those of [`UNICODE`] take one cell only in terminals that do not use East Asian widths.
-#[derive(Clone, Copy, Debug)]
-pub struct Glyphs {
-    pub leader: &'static str,
-    pub down: &'static str,
-    pub cut: &'static str,
-    pub live: &'static str,
-    pub waiting: &'static str,
-    pub cursor: &'static str,
-    pub marked: &'static str,
-    pub missing: &'static str,
-    pub good: &'static str,
-    pub bad: &'static str,
-    pub bar: &'static str,
-    /// A sender, and arrows with their shaft.
-    pub shaft: &'static str,
-    pub right: &'static str,
-    pub left: &'static str,
-    pub here: &'static str,
-    pub below: &'static str,
-    pub heart: &'static str,
-    /// Whether slanted lines are drawn with the dots of Braille characters.
-    pub has_braille: bool,
-    /// The frames of a node in the picture: any, one that leads, and one that does not run.
-    pub card: border::Set<'static>,
-    pub card_leader: border::Set<'static>,
-    pub card_stopped: border::Set<'static>,
-    pub paused: &'static str,
-    pub rises: [&'static str; 8],
-    /// A filled cell of a gauge. It is thin, so that the gauges of neighbouring rows stay apart.
-    pub gauge: &'static str,
-    pub border: border::Set<'static>,
-    /// The upper corners of a frame directly below another.
-    pub joints: [&'static str; 2],
-    /// The ends of a line between two panes that stand side by side.
-    pub dividers: [&'static str; 2],
-    /// A failed attempt in a graph, and a conflicting entry in a bar.
-    pub cross: &'static str,
+/// A background that sets something apart without giving it a meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Surface {
+    Bar,
+    Card,
+    /// The title of a follower's card, and the open section.
+    Title,
 }
 
-pub const UNICODE: Glyphs = Glyphs {
-    leader: "★",
-    down: "✗",
-    cut: "╳",
-    live: "●",
-    waiting: "○",
-    cursor: "▶",
-    marked: "■",
-    missing: "·",
-    good: "✓",
-    bad: "✗",
-    bar: "│",
-    shaft: "─",
-    right: "▶",
-    left: "◀",
-    here: "▲",
-    below: "▼",
-    heart: "♥",
-    has_braille: true,
-    card: border::ROUNDED,
-    card_leader: border::THICK,
-    card_stopped: border::Set {
-        vertical_left: "╎",
-        vertical_right: "╎",
-        horizontal_top: "╌",
-        horizontal_bottom: "╌",
-        ..border::ROUNDED
-    },
-    paused: "‖",
-    rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
-    gauge: "━",
-    border: border::ROUNDED,
-    joints: ["├", "┤"],
-    dividers: ["┬", "┴"],
-    cross: "×",
-};
-
-pub const ASCII: Glyphs = Glyphs {
-    leader: "*",
-    down: "X",
-    cut: "#",
-    live: "*",
-    waiting: "o",
-    cursor: ">",
-    marked: "+",
-    missing: ".",
-    good: "ok",
-    bad: "NO",
-    bar: "|",
-    shaft: "-",
-    right: ">",
-    left: "<",
-    here: "^",
-    below: "v",
-    heart: "hb",
-    has_braille: false,
-    card: ASCII_BORDER,
-    card_leader: border::Set { horizontal_top: "=", horizontal_bottom: "=", ..ASCII_BORDER },
-    card_stopped: border::Set {
-        vertical_left: ":",
-        vertical_right: ":",
-        horizontal_top: ".",
-        horizontal_bottom: ".",
-        ..ASCII_BORDER
-    },
-    paused: "||",
-    rises: [".", ".", ":", ":", "|", "|", "#", "#"],
-    gauge: "=",
-    joints: ["+", "+"],
-    dividers: ["+", "+"],
-    cross: "x",
-    border: ASCII_BORDER,
-};
-
-const ASCII_BORDER: border::Set<'static> = border::Set {
-    top_left: "+",
-    top_right: "+",
-    bottom_left: "+",
-    bottom_right: "+",
-    vertical_left: "|",
-    vertical_right: "|",
-    horizontal_top: "-",
-    horizontal_bottom: "-",
-};
-
-impl Glyphs {
-    /// Explains marks, by their meanings. A mark means the same in all views.
-    pub fn legend(&self, meanings: &[&str]) -> String {
-        let marks = [
-            (self.leader, "leader"),
-            (self.cut, "cut"),
-            (self.down, "down"),
-            (self.missing, "missing"),
-            (self.missing, "no answer"),
-            ("!", "slow"),
-            ("?", "unknown"),
-        ];
-        let marks = meanings.iter().filter_map(|meaning| marks.iter().find(|(_, known)| known == meaning));
-        marks.map(|(mark, meaning)| format!("{mark} {meaning}")).collect::<Vec<_>>().join("   ")
-    }
-
-    /// Returns the ASCII marks if they are requested, or if the others take two cells or are missing in this locale.
-    pub fn choose(ascii: bool) -> Glyphs {
-        let locale = ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|k| env::var(k).ok().filter(|v| !v.is_empty()));
-        if ascii || locale.is_some_and(|l| locale_needs_ascii(&l)) { ASCII } else { UNICODE }
-    }
-}
-
-fn lacks_colours(terminal: &str) -> bool {
-    let is_dec = terminal.strip_prefix("vt").is_some_and(|model| model.starts_with(|c: char| c.is_ascii_digit()));
-    terminal == "dumb" || is_dec || terminal.ends_with("-mono") || terminal.ends_with("-m")
-}
-
-fn locale_needs_ascii(locale: &str) -> bool {
-    let lower = locale.to_ascii_lowercase();
-    let wide = ["zh", "ja", "ko"].iter().any(|l| lower.starts_with(l));
-    let utf8 = lower.contains("utf-8") || lower.contains("utf8");
-    wide || !utf8
+/// The state of a log entry, as far as its node knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fill {
+    Uncommitted,
+    JustCommitted,
+    Committed,
+    /// The leader will overwrite it, or has just done so.
+    Conflicting,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Skin {
     pub theme: Theme,
+    pub colours: Colours,
     pub glyphs: Glyphs,
     /// The colours of the config file, in the order of [`ROLES`]. The mono theme does not use them.
     pub own: [Option<Color>; ROLES.len()],
     pub zone: Zone,
-    /// The theme was chosen by a key, so it may not suit the terminal's background, and brings its own.
-    pub has_own_background: bool,
 }
 
 impl Default for Skin {
@@ -276,25 +101,101 @@ impl Default for Skin {
     }
 }
 
+const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
+
+fn color(Rgb(red, green, blue): Rgb) -> Color {
+    Color::Rgb(red, green, blue)
+}
+
 impl Skin {
     pub fn new(theme: Theme, glyphs: Glyphs) -> Skin {
-        Skin { theme, glyphs, own: [None; ROLES.len()], zone: Zone::Utc, has_own_background: false }
+        Skin { theme, colours: Colours::True, glyphs, own: [None; ROLES.len()], zone: Zone::Utc }
     }
 
-    /// Replaces the terminal's default colours in a finished frame, if the theme brings its own.
-    pub fn paint_background(&self, frame: &mut Buffer) {
-        if !self.has_own_background || self.theme == Theme::Mono {
-            return;
+    /// Returns the palette of a painted theme. The light and the colour-blind theme cannot be made of 16 unknown colours, so they
+    /// are always painted.
+    fn palette(&self) -> Option<&'static Palette> {
+        match self.theme {
+            Theme::Dark if self.colours >= Colours::Indexed => Some(&palette::DARK),
+            Theme::Light => Some(&palette::LIGHT),
+            Theme::ColourBlind => Some(&palette::COLOUR_BLIND),
+            Theme::Dark | Theme::Mono | Theme::Terminal => None,
         }
-        let palette = self.theme.palette();
+    }
+
+    pub fn is_painted(&self) -> bool {
+        self.palette().is_some()
+    }
+
+    /// Gives a finished frame its background, and reduces its colours to those of the terminal.
+    pub fn finish(&self, frame: &mut Buffer) {
+        let Some(palette) = self.palette() else { return };
+        let reduce = |wanted: Color, otherwise: Rgb| match (wanted, self.colours) {
+            (Color::Reset, Colours::True) => color(otherwise),
+            (Color::Reset, _) => Color::Indexed(otherwise.to_index()),
+            (_, Colours::True) => wanted,
+            (Color::Rgb(red, green, blue), _) => Color::Indexed(Rgb(red, green, blue).to_index()),
+            _ => wanted,
+        };
+        let mut last = None;
         for cell in &mut frame.content {
-            if cell.bg == Color::Reset {
-                cell.bg = Color::Indexed(palette.background);
-            }
-            if cell.fg == Color::Reset {
-                cell.fg = Color::Indexed(palette.text);
-            }
+            // Neighbouring cells mostly have the same colours.
+            let wanted = (cell.fg, cell.bg);
+            let reduced = match last {
+                Some((before, reduced)) if before == wanted => reduced,
+                _ => (reduce(cell.fg, palette.text), reduce(cell.bg, palette.background)),
+            };
+            last = Some((wanted, reduced));
+            (cell.fg, cell.bg) = reduced;
         }
+    }
+
+    fn own_colour(&self, tone: Tone) -> Option<Color> {
+        let role = match tone {
+            Tone::Dim => 0,
+            Tone::Focus | Tone::Key => 1,
+            Tone::Good => 2,
+            Tone::Warn => 3,
+            Tone::Bad => 4,
+            Tone::You => 5,
+            Tone::Plain | Tone::Title | Tone::Cursor | Tone::Term(_) => return None,
+        };
+        self.own[role]
+    }
+
+    /// Returns the colour of a tone in a painted theme, for mixing.
+    fn rgb(&self, palette: &Palette, tone: Tone) -> Rgb {
+        let own = match self.own_colour(tone) {
+            Some(Color::Rgb(red, green, blue)) => Some(Rgb(red, green, blue)),
+            Some(Color::Indexed(index)) => Rgb::of_index(index),
+            _ => None,
+        };
+        own.unwrap_or(match tone {
+            Tone::Plain | Tone::Title | Tone::Key | Tone::Cursor => palette.text,
+            Tone::You => palette.bright,
+            Tone::Dim => palette.label,
+            Tone::Focus => palette.accent,
+            Tone::Good => palette.good,
+            Tone::Warn => palette.warn,
+            Tone::Bad => palette.bad,
+            Tone::Term(term) => palette.term(term).text,
+        })
+    }
+
+    fn ink(&self, tone: Tone) -> Color {
+        if self.theme == Theme::Mono {
+            return Color::Reset;
+        }
+        self.own_colour(tone).unwrap_or_else(|| match (self.palette(), tone) {
+            (Some(palette), _) => color(self.rgb(palette, tone)),
+            (None, Tone::Plain | Tone::Title | Tone::Key | Tone::You | Tone::Cursor) => Color::Reset,
+            (None, Tone::Dim) => Color::Indexed(8),
+            (None, Tone::Focus) => Color::Indexed(6),
+            (None, Tone::Good) => Color::Indexed(2),
+            (None, Tone::Warn) => Color::Indexed(3),
+            (None, Tone::Bad) => Color::Indexed(9),
+            (None, Tone::Term(term)) => Color::Indexed(BASIC_TERMS[term_place(term)]),
+        })
     }
 
     /// Returns a text that is drawn by its meaning.
@@ -302,48 +203,89 @@ impl Skin {
         Span::styled(text, self.style(tone))
     }
 
+    pub fn strong<'a>(&self, tone: Tone, text: impl Into<Cow<'a, str>>) -> Span<'a> {
+        Span::styled(text, self.style(tone).patch(BOLD))
+    }
+
     pub fn style(&self, tone: Tone) -> Style {
-        let (plain, bold) = (Style::new(), Style::new().add_modifier(Modifier::BOLD));
-        let palette = self.theme.palette();
-        let role = |at: usize| self.own[at].unwrap_or(Color::Indexed(palette.roles[at]));
-        let style = match tone {
-            Tone::Plain => plain,
-            Tone::Title => bold,
+        match tone {
+            Tone::Plain => Style::new(),
             // It covers cells of several colours, which would all be reversed.
-            Tone::Cursor => plain.fg(Color::Reset).bg(Color::Reset).add_modifier(Modifier::REVERSED),
-            Tone::Dim => plain.fg(role(0)),
-            Tone::Focus | Tone::Key => bold.fg(role(1)),
-            Tone::Good => plain.fg(role(2)),
-            Tone::Warn => plain.fg(role(3)),
-            Tone::Bad => bold.fg(role(4)),
-            Tone::You => bold.fg(role(5)),
-            Tone::Term(term) => {
-                let (back, fore) = palette.terms[(term % 6) as usize];
-                plain.bg(Color::Indexed(back)).fg(Color::Indexed(fore))
+            Tone::Cursor => Style::new().fg(Color::Reset).bg(Color::Reset).add_modifier(Modifier::REVERSED),
+            Tone::Warn if self.theme == Theme::Mono => BOLD,
+            Tone::Dim | Tone::Good | Tone::Warn => Style::new().fg(self.ink(tone)),
+            Tone::Title | Tone::Focus | Tone::Key | Tone::Bad | Tone::You | Tone::Term(_) => BOLD.fg(self.ink(tone)),
+        }
+    }
+
+    /// Text in the colour of the background, on the colour of a tone.
+    pub fn solid(&self, tone: Tone) -> Style {
+        match self.palette() {
+            Some(palette) => BOLD.fg(color(palette.background)).bg(self.ink(tone)),
+            None => BOLD.fg(self.ink(tone)).add_modifier(Modifier::REVERSED),
+        }
+    }
+
+    /// A background with this much of a tone in it. Only painted themes have one.
+    pub fn tint(&self, tone: Tone, percent: u8) -> Style {
+        self.mixed(tone, percent).map_or(Style::new(), |mixed| Style::new().bg(mixed))
+    }
+
+    /// A foreground with this much of a tone in it. Without a palette, it is the tone's colour.
+    pub fn shade(&self, tone: Tone, percent: u8) -> Style {
+        Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.ink(tone)))
+    }
+
+    fn mixed(&self, tone: Tone, percent: u8) -> Option<Color> {
+        self.palette().map(|palette| color(palette.background.mix(self.rgb(palette, tone), percent)))
+    }
+
+    pub fn surface(&self, surface: Surface) -> Style {
+        let Some(palette) = self.palette() else { return Style::new() };
+        Style::new().bg(color(match surface {
+            Surface::Bar => palette.bar,
+            Surface::Card => palette.card,
+            Surface::Title => palette.title,
+        }))
+    }
+
+    /// The row under the cursor, and the open tab.
+    pub fn selection(&self) -> Style {
+        if self.is_painted() { self.surface(Surface::Title) } else { self.style(Tone::Cursor) }
+    }
+
+    pub fn frame(&self) -> Style {
+        self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.frame)))
+    }
+
+    /// The links of the picture, and whatever else is fainter than a label.
+    pub fn faint(&self) -> Style {
+        self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.link)))
+    }
+
+    /// A log entry. Its colour is its term, and its fill is its commitment.
+    pub fn entry(&self, term: u64, fill: Fill) -> Style {
+        let tone = Tone::Term(term);
+        match (fill, self.palette()) {
+            (Fill::Conflicting, _) => {
+                self.style(Tone::Bad).patch(self.tint(Tone::Bad, 22)).add_modifier(Modifier::CROSSED_OUT)
             }
-        };
-        if self.theme == Theme::Mono { plain.add_modifier(style.add_modifier) } else { style }
+            (Fill::Uncommitted, Some(_)) => self.style(tone).patch(self.tint(tone, 16)),
+            (Fill::Uncommitted, None) => Style::new().fg(self.ink(tone)),
+            (Fill::JustCommitted, _) => self.solid(tone),
+            (Fill::Committed, Some(palette)) => {
+                Style::new().fg(color(palette.bright)).bg(color(palette.term(term).fill))
+            }
+            (Fill::Committed, None) => self.solid(tone).remove_modifier(Modifier::BOLD),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ratatui::layout::Rect;
+
     use super::*;
-
-    #[test]
-    fn the_locale_decides_whether_ascii_is_needed() {
-        for (locale, ascii) in
-            [("en_US.UTF-8", false), ("C.utf8", false), ("C", true), ("ja_JP.UTF-8", true), ("de_DE.ISO-8859-1", true)]
-        {
-            assert_eq!(locale_needs_ascii(locale), ascii, "{locale}");
-        }
-    }
-
-    #[test]
-    fn old_terminals_get_no_colours() {
-        assert!(["vt100", "vt220", "xterm-mono"].into_iter().all(lacks_colours));
-        assert!(!["xterm", "xterm-16color", "vte-256color", "linux"].into_iter().any(lacks_colours));
-    }
 
     #[test]
     fn themes_are_parsed_by_name() {
@@ -353,26 +295,53 @@ mod tests {
         assert!(Theme::parse("darkish").unwrap_err().starts_with("\"darkish\" is no theme"));
     }
 
+    /// Returns the colours that a terminal gets for a style.
+    fn sent(skin: &Skin, style: Style) -> Style {
+        let mut frame = Buffer::empty(Rect::new(0, 0, 1, 1));
+        frame.set_style(frame.area, style);
+        skin.finish(&mut frame);
+        frame[(0, 0)].style()
+    }
+
     #[test]
-    fn neighbouring_terms_differ_in_every_theme() {
-        for theme in [Theme::Dark, Theme::Light, Theme::ColourBlind] {
-            let back = |term| Skin::new(theme, UNICODE).style(Tone::Term(term)).bg;
-            for term in 0..12 {
-                for next in 1..6 {
-                    assert_ne!(back(term), back(term + next), "{theme:?} {term} {next}");
+    fn each_term_and_each_fill_look_different_in_every_terminal() {
+        let fills = [Fill::Uncommitted, Fill::JustCommitted, Fill::Committed, Fill::Conflicting];
+        for theme in Theme::ALL {
+            for colours in [Colours::Basic, Colours::Indexed, Colours::True] {
+                let skin = Skin { colours, ..Skin::new(theme, UNICODE) };
+                let look = |term, fill| sent(&skin, skin.entry(term, fill));
+                for term in 1..=6 {
+                    for (at, fill) in fills.into_iter().enumerate() {
+                        assert!(fills[..at].iter().all(|other| look(term, *other) != look(term, fill)));
+                    }
+                    let is_different = look(term, Fill::Committed) != look(term + 1, Fill::Committed);
+                    assert!(is_different || theme == Theme::Mono, "{theme:?} {colours:?} {term}");
                 }
             }
         }
     }
 
     #[test]
-    fn mono_has_no_colours() {
-        for tone in [Tone::Plain, Tone::Dim, Tone::Focus, Tone::Bad, Tone::You, Tone::Cursor, Tone::Term(7)] {
-            let mut skin = Skin::new(Theme::Mono, UNICODE);
-            skin.own = [Some(Color::Red); ROLES.len()];
-            let style = skin.style(tone);
-            let none = |c: Option<Color>| matches!(c, None | Some(Color::Reset));
-            assert!(none(style.fg) && none(style.bg), "{tone:?}");
+    fn a_terminal_gets_only_the_colours_that_it_has() {
+        let good = |theme, colours| {
+            let skin = Skin { colours, ..Skin::new(theme, UNICODE) };
+            let style = sent(&skin, skin.style(Tone::Good));
+            (style.fg.unwrap(), style.bg.unwrap())
+        };
+        assert_eq!(good(Theme::Dark, Colours::True), (Color::Rgb(0x7d, 0xd6, 0x9b), Color::Rgb(0x12, 0x15, 0x1c)));
+        assert_eq!(good(Theme::Dark, Colours::Indexed), (Color::Indexed(114), Color::Indexed(233)));
+        assert_eq!(good(Theme::Dark, Colours::Basic), (Color::Indexed(2), Color::Reset));
+        assert_eq!(good(Theme::Terminal, Colours::True), (Color::Indexed(2), Color::Reset));
+    }
+
+    #[test]
+    fn the_colours_of_the_config_file_apply_to_all_themes_but_mono() {
+        for theme in Theme::ALL {
+            let skin = Skin { own: [Some(Color::Red); ROLES.len()], ..Skin::new(theme, UNICODE) };
+            let expected = if theme == Theme::Mono { Color::Reset } else { Color::Red };
+            for tone in [Tone::Dim, Tone::Focus, Tone::Good, Tone::Bad, Tone::You] {
+                assert_eq!(skin.style(tone).fg, Some(expected), "{theme:?} {tone:?}");
+            }
         }
     }
 }

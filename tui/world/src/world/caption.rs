@@ -64,17 +64,16 @@ impl World {
         let most = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
         let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
         let needed = overview.network.voters.share(|_| true).needed();
-        let term = Term(term);
         if most >= needed {
             None
         } else if most + undecided >= needed {
             let names = Vec::from_iter(candidates.iter().map(|candidate| &*candidate.name)).join(" and ");
-            Some((Tone::Warn, format!("{names} are candidates in {term}, and each node has only one vote.")))
+            Some((Tone::Warn, format!("{names} are candidates in term {term}, and each node has only one vote.")))
         } else {
             let tallies =
                 candidates.iter().map(|candidate| format!("{} has {}", candidate.name, votes_for(candidate.node)));
             let tallies = Vec::from_iter(tallies).join(", ");
-            Some((Tone::Bad, format!("Split vote: {tallies}, and {needed} are needed. Nobody wins {term}.")))
+            Some((Tone::Bad, format!("Split vote: {tallies}. Nobody gets {needed} votes in term {term}.")))
         }
     }
 
@@ -109,14 +108,14 @@ impl World {
                 (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
             }
             (Some(leader), _) if !down.is_empty() => {
-                (Tone::Warn, format!("{down}{} leads in {}, and still has a majority.", leader.name, overview.term))
+                (Tone::Warn, format!("{down}{} leads term {}, and still has a majority.", leader.name, overview.term.0))
             }
             (Some(leader), _) => {
-                let term = overview.term;
+                let term = overview.term.0;
                 (
                     Tone::Plain,
                     format!(
-                        "{} leads in {term}. Its heartbeats restart the election timers of the others.",
+                        "{} leads term {term}. Its heartbeats restart the election timers of the others.",
                         leader.name
                     ),
                 )
@@ -171,7 +170,7 @@ impl World {
     fn explain_role(&self, overview: &Overview, o: &Observation, role: Role, cause: Cause) -> Option<Caption> {
         let node = self.name(NodeId(o.node));
         let other = self.name(NodeId(cause.node));
-        let term = Term(o.term);
+        let term = format!("term {}", o.term);
         let needed = overview.network.voters.share(|_| true).needed();
         let text = match (role, cause.reason()) {
             (Role::Leader, _) if overview.leader.is_none() => return Some(self.state(overview)),
@@ -202,19 +201,19 @@ impl World {
                 format!("{other} hands over, so {node} begins {term} and asks for votes.")
             }
             (Role::Candidate, _) => {
-                format!("{node} won the pre-vote. It begins {term}, votes for itself, and asks for votes.")
+                format!("{node} won the pre-vote. It begins {term}, votes for itself and asks for votes.")
             }
             (Role::Follower, Reason::MajoritySilent) => {
                 format!("{node} steps down, because no majority has answered it.")
             }
-            (Role::Follower, Reason::HigherTerm) if let Some(winner) = self.checks.leaders.get(&term) => {
+            (Role::Follower, Reason::HigherTerm) if let Some(winner) = self.checks.leaders.get(&Term(o.term)) => {
                 format!(
                     "{} has won {term}. {node} learns of that newer term, and becomes a follower.",
                     self.name(*winner)
                 )
             }
             (Role::Follower, Reason::HigherTerm) => {
-                format!("{node} learns of the newer term {term} from {other}, and becomes a follower.")
+                format!("{node} learns of the newer {term} from {other}, and becomes a follower.")
             }
             (Role::Follower | Role::Unspecified, _) => return None,
         };
@@ -241,11 +240,11 @@ impl World {
                 return Some((Tone::Good, text));
             }
             VoteRefusal::AlreadyVoted if vote.refused_for == o.node => "it is a candidate itself".to_owned(),
-            VoteRefusal::AlreadyVoted => format!("it has voted for {other} in {}", Term(vote.asked_term)),
+            VoteRefusal::AlreadyVoted => format!("it has voted for {other} in term {}", vote.asked_term),
             VoteRefusal::LogBehind => format!("the log of {candidate} is behind its own"),
             VoteRefusal::LeaderAlive if vote.refused_for == o.node => "it is the leader".to_owned(),
             VoteRefusal::LeaderAlive => format!("it has just heard the leader {other}"),
-            VoteRefusal::StaleTerm => format!("it is in {} already", Term(o.term)),
+            VoteRefusal::StaleTerm => format!("it is in term {} already", o.term),
             VoteRefusal::Damaged => "its own disk has lost data".to_owned(),
         };
         Some((Tone::Warn, format!("{node} refuses to vote for {candidate}: {why}.")))

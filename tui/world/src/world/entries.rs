@@ -86,8 +86,13 @@ impl Entries {
         self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Submit)
     }
 
+    /// Whether an entry changes the key-value store.
+    pub fn has_write(&self, id: EntryId) -> bool {
+        self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Keys)
+    }
+
     /// Returns what a sentence calls an entry that an audience follows.
-    pub(super) fn noun(&self, id: EntryId) -> Option<&'static str> {
+    pub fn noun(&self, id: EntryId) -> Option<&'static str> {
         match self.0.get(&id)?.purpose {
             EntryPurpose::Submit => Some("job"),
             EntryPurpose::Keys => Some("write"),
@@ -115,7 +120,7 @@ impl Entries {
             EntryPurpose::Fail => "fail",
             EntryPurpose::Claim => "claim",
             EntryPurpose::Renew => "renew",
-            EntryPurpose::Keys => "keys",
+            EntryPurpose::Keys => "write",
             EntryPurpose::Session => "session",
             EntryPurpose::Worker => "worker",
             EntryPurpose::Audit => "audit",

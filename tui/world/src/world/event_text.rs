@@ -9,8 +9,8 @@ use raftdeck_shared::{
     describe::{Names, describe, kind, refusal},
     ids::{NodeId, Term},
     wire::{
-        Observation, OperatorRequest, Reason, Role, Topic, VoteRefusal, fault_spec::Fault, observation::What,
-        operator_request::Request,
+        Observation, OperatorRequest, Reason, Role, Topic, VoteRefusal, fault_spec::Fault, jobs_changed,
+        observation::What, operator_request::Request,
     },
 };
 
@@ -34,6 +34,9 @@ pub enum Weight {
 /// In an [`Weight::Echo`], these characters stand for the node and its peer.
 const NODE: char = '\u{e000}';
 const PEER: char = '\u{e001}';
+
+/// The brief texts for the beginning and the end of a cut. Both ends of a link report it, and one of their lines is enough.
+pub(super) const CUT_TEMPLATES: [&str; 2] = ["\u{e000} cut off from \u{e001}", "\u{e000} reconnected to \u{e001}"];
 
 /// Copies share their text.
 #[derive(Clone, Debug)]
@@ -100,14 +103,22 @@ impl Event {
         }
     }
 
-    /// The same event among the notable ones, where nodes that start together share a line.
-    pub(super) fn in_brief(&self) -> Event {
-        match self.observation() {
-            Some(start) if matches!(start.what, Some(What::NodeStarted(_))) => {
-                Event { weight: Weight::Echo, ..Event::of(start, false) }
-            }
-            _ => self.clone(),
-        }
+    /// The same event among the notable ones, which get one short line each. Nodes that start together share a line.
+    pub(super) fn in_brief(&self, names: Names<'_>) -> Event {
+        let Some(o) = self.observation() else { return self.clone() };
+        let node = || clean(&names(NodeId(o.node)));
+        let text = match &o.what {
+            Some(What::NodeStarted(_)) => return Event { weight: Weight::Echo, ..Event::of(o, false) },
+            Some(What::RoleChanged(won)) => match won.cause.map_or(0, |cause| cause.votes) {
+                0 | 1 => format!("{} wins term {}", node(), o.term),
+                votes => format!("{} wins term {} with {votes} votes", node(), o.term),
+            },
+            Some(What::FaultStarted(started)) if fault::cut(started).is_some() => CUT_TEMPLATES[0].to_owned(),
+            Some(What::FaultEnded(ended)) if fault::cut(ended).is_some() => CUT_TEMPLATES[1].to_owned(),
+            Some(What::Discarded(old)) => format!("{} overwrites its log from entry {}", node(), old.from),
+            _ => return self.clone(),
+        };
+        Event { source: Arc::new(Source::Node(Arc::clone(o), OnceLock::from(text))), ..self.clone() }
     }
 
     /// Whether there may be hundreds of its kind in a second.
@@ -232,6 +243,9 @@ pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
         What::PeerConnected(_) | What::FaultEnded(_) => (Tone::Good, Weight::Echo),
         What::PeerDisconnected(_) => (Tone::Warn, Weight::Echo),
         What::FaultStarted(_) => (Tone::Bad, Weight::Echo),
+        What::Job(changed) if matches!(changed.event, Some(jobs_changed::Event::Due(_))) => {
+            (Tone::Plain, Weight::Detail)
+        }
         What::Committed(_) | What::Job(_) if by_leader => (Tone::Plain, Weight::Work),
         _ => match kind(what).1 {
             Topic::Membership | Topic::Node | Topic::Unspecified => (Tone::Warn, Weight::Headline),

@@ -20,7 +20,7 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Order as _;
 
 use super::{
-    event_text::{Event, Weight, fill, peer},
+    event_text::{CUT_TEMPLATES, Event, Weight, fill, peer},
     filter::{Fields, Filter, Takes},
 };
 use crate::style::{
@@ -186,7 +186,10 @@ impl Events {
         let notable =
             self.rare.iter().filter(|(_, event)| event.is_notable() && !event.observation().is_some_and(is_announced));
         let mut newest = Events::default();
-        notable.rev().take(NOTABLE_MAX).for_each(|(stamp, event)| newest.rare.push_front((*stamp, event.in_brief())));
+        notable
+            .rev()
+            .take(NOTABLE_MAX)
+            .for_each(|(stamp, event)| newest.rare.push_front((*stamp, event.in_brief(names))));
         newest.lines(false, names)
     }
 
@@ -296,6 +299,16 @@ impl<'a> Run<'a> {
                 None => echoes.push(echo),
             }
         }
+        let is_mirrored = |echo: &Echo<'_>, other: &Echo<'_>| {
+            let is_other_end =
+                (&echo.nodes, &echo.peers, echo.template) == (&other.peers, &other.nodes, other.template);
+            is_other_end && (other.nodes.len(), &other.nodes) < (echo.nodes.len(), &echo.nodes)
+        };
+        while let Some(larger_side) = echoes.iter().position(|echo| {
+            CUT_TEMPLATES.contains(&echo.template) && echoes.iter().any(|other| is_mirrored(echo, other))
+        }) {
+            echoes.remove(larger_side);
+        }
         let work = self.work.map(|mut work| {
             work.add(&self.later_work);
             work.line(names)
@@ -342,13 +355,12 @@ struct Work {
     events: u64,
     /// The first and the last commit index.
     commits: Option<(u64, u64)>,
-    jobs: u64,
     last_job: Option<Event>,
 }
 
 impl Work {
     fn new(stamp: Stamp, first: &Event) -> Work {
-        Work { first: (stamp, first.clone()), last: stamp, events: 0, commits: None, jobs: 0, last_job: None }
+        Work { first: (stamp, first.clone()), last: stamp, events: 0, commits: None, last_job: None }
     }
 
     fn add(&mut self, later: &[&(Stamp, Event)]) {
@@ -362,7 +374,6 @@ impl Work {
         if let Some((first, last)) = events().find_map(commit).zip(events().rev().find_map(commit)) {
             self.commits = Some((self.commits.map_or(first, |(first, _)| first), last));
         }
-        self.jobs += events().filter(|event| event.is_about_jobs).count() as u64;
         self.last_job = events().rfind(|event| event.is_about_jobs).cloned().or(self.last_job.take());
     }
 
@@ -379,7 +390,7 @@ impl Work {
         }
         if let Some(What::Job(job)) = self.last_job.as_ref().and_then(|event| event.observation()?.what.as_ref()) {
             let job = job_events::describe(job).unwrap_or_default();
-            parts.push(if self.jobs == 1 { job } else { format!("{} job changes, last: {job}", self.jobs) });
+            parts.push(job);
         }
         Line::of(*stamp, first, clean(&format!("{} {}", names(NodeId(stamp.node)), parts.join("; "))))
     }
@@ -459,7 +470,7 @@ mod tests {
             events.insert(stamp(2 + i, 1, 2), seen(2, What::Job(done)));
             events.insert(stamp(2 + i, 2, 3), appends(3));
         }
-        let work = "n2 commits 100..599; 500 job changes, last: job 499 completed";
+        let work = "n2 commits 100..599; job 499 completed";
         assert_eq!(texts(&events), ["n2 becomes leader of T7", work]);
         assert_eq!(lines(&events, true).len(), 1501);
     }
@@ -565,7 +576,7 @@ mod tests {
         }
         events.note(0, Tone::You, "YOU heal".into());
         let read = lines(&events, false);
-        assert_eq!(read[1].text, format!("n2 commits 1..{half}; {half} job changes, last: job {half} submitted"));
+        assert_eq!(read[1].text, format!("n2 commits 1..{half}; job {half} submitted"));
         for index in half + 1..half + 100 {
             events.insert(stamp(index + 1, 0, 2), commits(2, index));
         }

@@ -84,12 +84,16 @@ impl World {
         if !problem.queue.is_empty() && problem.node != reporter.0 {
             return;
         }
-        let (tone, what) = if change.ended { (Tone::Good, "resolved") } else { (Tone::Warn, "problem") };
         let node = if problem.node == 0 { reporter } else { NodeId(problem.node) };
         let named = [&problem.schedule, &problem.queue].into_iter().find(|name| !name.is_empty());
         let object = named.cloned().unwrap_or_else(|| self.name(node));
         // Neither stamp nor text has the reporter, so what several nodes report at once is listed once.
         let stamp = Stamp { at_ms, node: node.0, ..Stamp::default() };
-        self.events.insert(stamp, Event::own(tone, clean(&format!("{what}: {object}: {}", problem.detail))));
+        let (tone, text) = match kind {
+            Kind::QuorumAtRisk if change.ended => (Tone::Good, format!("{object} is back in the quorum")),
+            _ if change.ended => (Tone::Good, format!("resolved: {object}: {}", problem.detail)),
+            _ => (Tone::Warn, format!("problem: {object}: {}", problem.detail)),
+        };
+        self.events.insert(stamp, Event::own(tone, clean(&text)));
     }
 }

@@ -28,11 +28,13 @@ pub mod placement;
 mod problems;
 pub mod queues;
 pub mod replication;
+pub mod seating;
 pub mod status;
 pub mod throughput;
 pub mod timeline;
 pub mod trace;
 pub mod traffic;
+pub mod troubles;
 pub mod votes;
 
 use std::{
@@ -68,11 +70,13 @@ use self::{
     node::{Conn, Node},
     outage::{Cause, Outages},
     queues::KnownQueues,
+    seating::Seating,
     status::Status,
     throughput::Throughput,
     timeline::{Mark, Timeline},
     trace::Trace,
     traffic::Traffic,
+    troubles::Troubles,
     votes::Election,
 };
 use crate::style::theme::Tone;
@@ -99,6 +103,8 @@ pub struct World {
     pub depth: Depth,
     pub known_queues: KnownQueues,
     pub timeline: Timeline,
+    troubles: Troubles,
+    pub seating: Seating,
     pub traffic: Traffic,
     pub entries: Entries,
     pub followed: Followed,
@@ -295,8 +301,10 @@ impl World {
                 }
             }
             Fact::Node(slot, news) => {
-                if slot.0 < self.nodes.len() {
+                if let Some(node) = self.node(*slot) {
+                    let commit = node.last_status().map(|status| status.commit);
                     self.node_message(*slot, news);
+                    self.nodes[slot.0].note_commit(commit, self.now);
                 }
             }
             Fact::Group(group) => self.select(*group),
@@ -409,15 +417,19 @@ impl World {
             NodeMsg::Observed(o) => {
                 self.observed(slot, o);
                 self.health.take();
-                // The frequent observations do not change the leader.
-                if !matches!(o.what, Some(What::RoleChanged(_) | What::TermChanged(_))) {
-                    return;
+                match o.what {
+                    Some(What::RoleChanged(_) | What::TermChanged(_)) => {}
+                    Some(What::FaultStarted(_) | What::FaultEnded(_)) => return self.track_seating(),
+                    // The frequent observations do not change the leader.
+                    _ => return,
                 }
             }
         }
         self.health.take();
         self.track_group_leaders();
         self.leadership();
+        self.track_seating();
+        self.track_troubles();
         self.track_work();
         self.track_queues();
         self.tracked_run_ms = now.run_ms;
@@ -565,7 +577,10 @@ impl World {
                 }
             }
             Some(What::NodeStarted(_)) => self.traffic.forget(id, o.at_ms),
-            Some(What::Discarded(old)) => self.follow_discarded(slot, Index(old.from)),
+            Some(What::Discarded(old)) => {
+                self.follow_discarded(slot, Index(old.from));
+                self.nodes[slot.0].note_discard(Index(old.from), self.now);
+            }
             Some(What::FaultStarted(started)) => {
                 let cause = self.cause_of(id, started);
                 self.outages.fault(o.at_ms, cause);
@@ -634,7 +649,10 @@ impl World {
             self.events.announce(term);
             self.outages.leader_changed(term, without_ms, elected_at_ms);
             let of = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
-            self.note(Tone::Good, format!("{of}{} elected in {term} after {gap} without a leader", self.name(leader)));
+            self.note(
+                Tone::Good,
+                format!("{of}{} wins term {} after {gap} without a leader", self.name(leader), term.0),
+            );
         }
     }
 }

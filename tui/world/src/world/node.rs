@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::ids::{Index, NodeId};
+use raftdeck_shared::ids::{Index, NodeId, Term};
 
 use super::{
     fact::{KeysRead, Time},
@@ -65,6 +65,23 @@ pub struct Node {
     /// Observations that never arrived.
     pub dropped: u64,
     pub keys: Option<KeysRead>,
+    /// The commit index before its last advance, and when that advance was reported.
+    pub last_commit: Option<(u64, Time)>,
+    pub last_discard: Option<Discard>,
+}
+
+/// The entries that a node has just overwritten.
+#[derive(Clone, Debug)]
+pub struct Discard {
+    pub at: Time,
+    from: Index,
+    old_log: Tail,
+}
+
+impl Discard {
+    pub fn term_at(&self, index: Index) -> Option<Term> {
+        self.old_log.term_at(index).filter(|_| index >= self.from)
+    }
 }
 
 impl Node {
@@ -98,6 +115,19 @@ impl Node {
             self.log.follow(&status.tail, Index(status.last), committed);
             self.log.compact(Index(status.first));
         }
+    }
+
+    pub(super) fn note_commit(&mut self, before: Option<u64>, now: Time) {
+        if let Some((before, status)) = before.zip(self.last_status())
+            && status.commit > before
+        {
+            self.last_commit = Some((before, now));
+        }
+    }
+
+    /// Call this before the log loses the entries.
+    pub(super) fn note_discard(&mut self, from: Index, now: Time) {
+        self.last_discard = Some(Discard { at: now, from, old_log: self.log.clone() });
     }
 
     /// The age of its last status; none for a live node.

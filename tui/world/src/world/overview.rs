@@ -68,15 +68,16 @@ impl World {
         reports
     }
 
-    fn selected_group(&self) -> &Group {
+    pub(super) fn selected_group(&self) -> &Group {
         let health = self.health();
         health.group(self.group()).unwrap_or(health.first())
     }
 
     /// The leader of the selected group.
     pub fn leader(&self) -> Option<Slot> {
-        let leader = self.selected_group().leader?;
-        let leads = |status: &Status| status.id() == leader && status.role() == Role::Leader;
+        let group = self.selected_group();
+        let leader = group.leader?;
+        let leads = |status: &Status| (status.id(), status.role(), status.term) == (leader, Role::Leader, group.term);
         // A node can be listed under two addresses, of which only one works.
         let answering = self.slots().find(|(_, node)| node.live_status().is_some_and(leads));
         // The address of a leader that only its peers reach may now belong to another node.

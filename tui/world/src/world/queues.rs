@@ -4,7 +4,10 @@
 //! - the order follows from a queue's [`Condition`] and its name, and never from its figures, so rows do not trade places;
 //! - a queue stays listed while its group has no leader that could report it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use raftdeck_control::cluster::{
     diagnosis::{Finding, Severity},
@@ -25,6 +28,10 @@ const REPORT_TIMEOUT_MS: u64 = 5_000;
 const LONG_WAIT_MS: u64 = 10_000;
 const MANY_FAILURES: u64 = 10;
 const MANY_FAILURES_PERCENT: u64 = 25;
+
+/// The completed jobs of a queue are counted in this many steps of this length, which make a minute.
+pub const RECENT_STEPS: usize = 12;
+const STEP_MS: u64 = 5_000;
 
 /// From the worst to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,13 +54,13 @@ pub struct Queue<'a> {
     pub group: &'a Group,
     pub problem: Option<&'a Finding>,
     pub condition: Condition,
+    /// The jobs that it completed in each step of the last minute, oldest first. Steps before the first report are missing.
+    pub recently_completed: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct KnownQueues {
     by_name: BTreeMap<String, Known>,
-    /// The greatest number of queues that were known at once.
-    pub peak_count: usize,
 }
 
 /// The times are those of the run.
@@ -63,6 +70,29 @@ struct Known {
     listed_until_ms: u64,
     strained_until_ms: u64,
     active_until_ms: u64,
+    /// The first total of completed jobs in each of the last steps, with the number of the step.
+    totals: VecDeque<(u64, u64)>,
+}
+
+impl Known {
+    fn new(status: Arc<QueueStatus>) -> Known {
+        Known { status, listed_until_ms: 0, strained_until_ms: 0, active_until_ms: 0, totals: VecDeque::new() }
+    }
+
+    fn count_completed(&mut self, run_ms: u64) {
+        let step = run_ms / STEP_MS;
+        if self.totals.back().is_none_or(|(last, _)| *last < step) {
+            self.totals.push_back((step, self.status.count(JobState::Completed)));
+        }
+        if self.totals.len() > RECENT_STEPS + 1 {
+            self.totals.pop_front();
+        }
+    }
+
+    fn recently_completed(&self) -> Vec<u64> {
+        let pairs = self.totals.iter().zip(self.totals.iter().skip(1));
+        pairs.map(|((from, before), (until, after))| after.saturating_sub(*before).div_ceil(until - from)).collect()
+    }
 }
 
 /// The jobs that wait for a worker or for a retry.
@@ -123,7 +153,9 @@ impl World {
                 (None, Some(known)) if self.now.run_ms < known.active_until_ms => Condition::Active,
                 (None, _) => Condition::Idle,
             };
-            queues.push(Queue { name, status: known.map(|known| &*known.status), group, problem, condition });
+            let status = known.map(|known| &*known.status);
+            let recently_completed = known.map(Known::recently_completed).unwrap_or_default();
+            queues.push(Queue { name, status, group, problem, condition, recently_completed });
         }
         queues.order_by_key(|queue| (queue.condition, queue.name));
         queues
@@ -140,8 +172,7 @@ impl World {
         let listed_until_ms = run_ms.saturating_add(REPORT_TIMEOUT_MS);
         let mut by_name = std::mem::take(&mut self.known_queues.by_name);
         for status in self.reported_queues().into_iter().map(Arc::new) {
-            let new = Known { status: Arc::clone(&status), listed_until_ms, strained_until_ms: 0, active_until_ms: 0 };
-            let known = by_name.entry(status.name.clone()).or_insert(new);
+            let known = by_name.entry(status.name.clone()).or_insert_with(|| Known::new(Arc::clone(&status)));
             // A follower's report has no figures, so the leader's next one is no growth.
             if !known.status.handlers.is_empty() {
                 let failed = failed(&status).saturating_sub(failed(&known.status)) as f64;
@@ -155,6 +186,7 @@ impl World {
             }
             known.listed_until_ms = listed_until_ms;
             known.status = status;
+            known.count_completed(run_ms);
         }
         by_name.retain(|name, known| {
             if self.group_of(name).leader.is_none() {
@@ -162,7 +194,6 @@ impl World {
             }
             run_ms < known.listed_until_ms
         });
-        self.known_queues.peak_count = self.known_queues.peak_count.max(by_name.len());
         self.known_queues.by_name = by_name;
     }
 

@@ -1,6 +1,6 @@
 //! The messages that nodes have reported as sent, and where each is at a moment.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raftdeck_shared::{
     ids::NodeId,
@@ -18,6 +18,9 @@ const VISIBLE_DELAY_MS: u32 = 100;
 /// A message that has arrived stays for so long, so that it can be read.
 const LINGER_MS: u64 = 900;
 const HEARTBEAT_LINGER_MS: u64 = 100;
+
+/// At full speed, one message of each link stands for all that the link carries in this time. The nodes sample at the same interval.
+const SAMPLE_MS: u64 = 400;
 
 /// The fraction of its way at which a lost message ends.
 pub const CUT_AT: f32 = 0.5;
@@ -105,9 +108,24 @@ pub fn is_of_election(message: &SentMessage) -> bool {
     matches!(message.kind(), PreVoteRequest | PreVote | VoteRequest | Vote | TimeoutNow)
 }
 
-/// Whether a live dashboard shows it. Appends and heartbeats at full speed would only flicker.
+/// Whether it is one of many that are too fast to be watched.
+fn is_routine(message: &SentMessage) -> bool {
+    !is_slow(message) && !is_of_election(message)
+}
+
+/// Whether the overview shows it. Heartbeats are left out, so that the screen of an idle cluster stands still.
 pub fn is_eventful(message: &SentMessage) -> bool {
-    is_slow(message) || is_of_election(message)
+    !is_routine(message) || (message.kind() == MessageKind::Append && message.entries > 0)
+}
+
+/// How time passes on the screen.
+#[derive(Clone, Copy, Debug)]
+pub enum Pace {
+    /// Fast messages are shown where they have arrived.
+    Still,
+    /// A sample of the fast messages travels at a speed that the eye can follow.
+    Running,
+    Stretched(Stretched),
 }
 
 fn is_of_vote(message: &SentMessage) -> bool {
@@ -124,9 +142,31 @@ impl World {
         self.age_ms(message.at_ms) <= u64::from(message.delay_ms) + linger_ms
     }
 
-    /// Whether a message that is not routine moves or lingers.
+    /// Whether the picture of the overview has a message to show.
     pub fn has_eventful_traffic(&self) -> bool {
-        self.traffic.0.iter().any(|message| is_eventful(message) && self.travels_or_lingers(message))
+        let is_shown = |message: &SentMessage| {
+            if is_routine(message) { self.age_ms(message.at_ms) < SAMPLE_MS } else { self.travels_or_lingers(message) }
+        };
+        self.traffic.0.iter().rev().any(|message| is_eventful(message) && is_shown(message))
+    }
+
+    /// Returns the wanted messages that are young enough to be shown, oldest first.
+    fn recent_messages(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<&SentMessage> {
+        let mut sampled = BTreeSet::new();
+        let mut recent = Vec::new();
+        for message in self.traffic.0.iter().filter(|message| is_wanted(message)) {
+            let is_shown = if matches!(pace, Pace::Running) && is_routine(message) {
+                let is_reply = matches!(message.kind(), MessageKind::AppendAccepted | MessageKind::HeartbeatReply);
+                let is_first = sampled.insert((message.from, message.to, message.kind, message.at_ms / SAMPLE_MS));
+                is_first && !is_reply && self.age_ms(message.at_ms) < SAMPLE_MS
+            } else {
+                self.travels_or_lingers(message)
+            };
+            if is_shown {
+                recent.push(message);
+            }
+        }
+        recent
     }
 
     /// Whether a fault drops all messages from one node to another, as either of them reports it.
@@ -142,11 +182,12 @@ impl World {
     }
 
     /// Returns the wanted messages that are on their way now, or have just arrived. Each direction of a link has room for one.
-    pub fn flights(&self, stretched: Option<Stretched>, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
-        let stretch = |message: &SentMessage| stretched.filter(|stretched| stamp(message) >= stretched.first);
-        let mut shown = Vec::from_iter(
-            self.traffic.0.iter().filter(|message| self.travels_or_lingers(message) && is_wanted(message)),
-        );
+    pub fn flights(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
+        let stretch = |message: &SentMessage| match pace {
+            Pace::Stretched(stretched) if stamp(message) >= stretched.first => Some(stretched),
+            _ => None,
+        };
+        let mut shown = self.recent_messages(pace, is_wanted);
         // Several nodes may have asked for pre-votes. Once the vote has begun, that is what counts.
         if let Some(term) = shown.iter().filter(|message| is_of_vote(message)).map(|message| message.term).max() {
             shown.retain(|message| is_of_vote(message) || !is_of_election(message) || message.term > term);
@@ -177,6 +218,7 @@ impl World {
             let progress = match stretch(message) {
                 _ if is_slow(message) => self.age_ms(message.at_ms) as f32 / message.delay_ms as f32,
                 Some(stretched) => stretched.progress,
+                None if matches!(pace, Pace::Running) => self.age_ms(message.at_ms) as f32 / SAMPLE_MS as f32,
                 None => 1.0,
             };
             let (from, to) = (NodeId(message.from), NodeId(message.to));

@@ -1,133 +1,200 @@
-//! Where the nodes of the picture stand, and which way a link takes between them. Both follow from the size alone.
+//! Where the cards of the picture stand: in a ring, or on the sides of a partition. Both follow from sizes and counts alone.
 
-use ratatui::layout::{Position, Rect};
+use ratatui::layout::{Position, Rect, Size};
 
-/// The places of one to nine nodes, clockwise, in hundredths of the free width and height. They leave the middle to the links.
-const PLACES: [&[(u16, u16)]; 9] = [
-    &[(50, 50)],
-    &[(5, 50), (95, 50)],
-    &[(50, 0), (95, 100), (5, 100)],
-    &[(10, 0), (90, 0), (90, 100), (10, 100)],
-    &[(50, 0), (100, 30), (82, 100), (18, 100), (0, 30)],
-    &[(0, 10), (50, 0), (100, 10), (100, 90), (50, 100), (0, 90)],
-    &[(8, 0), (50, 0), (92, 0), (100, 50), (75, 100), (25, 100), (0, 50)],
-    &[(8, 0), (50, 0), (92, 0), (100, 50), (92, 100), (50, 100), (8, 100), (0, 50)],
-    &[(8, 0), (50, 0), (92, 0), (100, 50), (100, 100), (67, 100), (33, 100), (0, 100), (0, 50)],
+/// The seats of one to nine nodes, clockwise, in hundredths of the free width and height. They leave the middle to the links.
+/// If a count has several arrangements, the later ones are flatter.
+const SEATS: [&[&[(u16, u16)]]; 9] = [
+    &[&[(50, 50)]],
+    &[&[(3, 50), (97, 50)]],
+    &[&[(50, 0), (96, 100), (4, 100)]],
+    &[&[(6, 0), (94, 0), (94, 100), (6, 100)]],
+    &[
+        &[(50, 0), (100, 47), (80, 100), (20, 100), (0, 47)],
+        &[(50, 0), (100, 20), (82, 100), (18, 100), (0, 20)],
+        &[(50, 0), (100, 0), (82, 100), (18, 100), (0, 0)],
+    ],
+    &[
+        &[(22, 0), (78, 0), (100, 50), (78, 100), (22, 100), (0, 50)],
+        &[(0, 0), (50, 0), (100, 0), (100, 100), (50, 100), (0, 100)],
+    ],
+    &[&[(6, 0), (50, 0), (94, 0), (100, 50), (75, 100), (25, 100), (0, 50)]],
+    &[&[(6, 0), (50, 0), (94, 0), (100, 50), (94, 100), (50, 100), (6, 100), (0, 50)]],
+    &[&[(6, 0), (50, 0), (94, 0), (100, 50), (100, 100), (67, 100), (33, 100), (0, 100), (0, 50)]],
 ];
 
 /// Widths and heights of a card with a name of two letters, the best first.
-const CARDS: [(u16, u16); 8] = [(23, 4), (20, 3), (18, 3), (16, 2), (12, 2), (9, 2), (16, 1), (9, 1)];
+const CARDS: [(u16, u16); 13] =
+    [(40, 8), (34, 6), (28, 6), (24, 6), (26, 3), (22, 3), (18, 3), (16, 3), (16, 2), (12, 2), (9, 2), (16, 1), (9, 1)];
+
+/// Cards from this width on are a luxury, so together they may cover only this share of the picture.
+const LUXURY_WIDTH: u16 = 22;
+const COVERED_PERCENT_MAX: u32 = 42;
 
 /// On a larger area, the nodes would be too far apart to be seen together.
-const WIDTH_MAX: u16 = 130;
-const HEIGHT_MAX: u16 = 28;
+const SIZE_MAX: Size = Size::new(180, 38);
 
 /// The least room between two cards that stand side by side.
 const GAP: u16 = 3;
 
-/// A shorter link has no room for a message.
-const LINK_CELLS_MIN: usize = 2;
+/// The most tiers of cards on one side of a partition.
+const TIERS_MAX: u16 = 4;
 
-/// A place in cells, with fractions.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Point {
-    pub(super) x: f32,
-    pub(super) y: f32,
-}
-
-impl Point {
-    fn middle_of(area: Rect) -> Point {
-        Point {
-            x: f32::from(area.x) + f32::from(area.width) / 2.0,
-            y: f32::from(area.y) + f32::from(area.height) / 2.0,
-        }
-    }
-
-    fn towards(self, other: Point, fraction: f32) -> Point {
-        Point { x: self.x + (other.x - self.x) * fraction, y: self.y + (other.y - self.y) * fraction }
-    }
-
-    pub(super) fn cell(self) -> Position {
-        Position::new(self.x as u16, self.y as u16)
-    }
-}
-
-#[derive(Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Geometry {
+    /// What the cards and the links may use.
     pub(super) area: Rect,
+    /// In the order of the nodes that were given.
     pub(super) cards: Vec<Rect>,
+    /// The sides of a partition, from left to right. They meet in the middle of the tears.
+    pub(super) sides: Vec<Rect>,
+    pub(super) tears: Vec<Rect>,
 }
 
 impl Geometry {
-    /// Places the largest cards that fit. Each is wider by up to `name_cells` for a long name. Returns `None` if none fit.
-    pub(super) fn new(area: Rect, nodes: usize, name_cells: u16) -> Option<Geometry> {
-        let places = PLACES.get(nodes.checked_sub(1)?)?;
-        let (width, height) = (area.width.min(WIDTH_MAX), area.height.min(HEIGHT_MAX));
-        let area = Rect::new(area.x + (area.width - width) / 2, area.y + (area.height - height) / 2, width, height);
-        let widenings = [name_cells, name_cells.min(4)];
-        let widened = CARDS.into_iter().flat_map(|(width, height)| widenings.map(|more| (width + more, height)));
-        widened.chain(CARDS).find_map(|size| Some(Geometry { area, cards: arrange(area, places, size)? }))
+    /// Seats the nodes clockwise, on the largest cards that fit. A card is wider by up to `name_cells` for a long name.
+    pub(super) fn ring(stage: Rect, nodes: usize, name_cells: u16) -> Option<Geometry> {
+        let arrangements = SEATS.get(nodes.checked_sub(1)?)?;
+        let area = padded(stage);
+        let cards = sizes(area, nodes, name_cells)
+            .find_map(|size| arrangements.iter().find_map(|seats| arrange(area, seats, size)))?;
+        Some(Geometry { area: stage, cards, ..Geometry::default() })
     }
 
-    /// The points of the link from one card to another. It bends towards the middle as far as it must to pass the other cards.
-    pub(super) fn path(&self, from: usize, to: usize) -> Vec<Point> {
-        if from > to {
-            return self.path(to, from).into_iter().rev().collect();
-        }
-        let (start, end) = (Point::middle_of(self.cards[from]), Point::middle_of(self.cards[to]));
-        // A cell has two dots in a row, and four in a column.
-        let dots = |a: Point, b: Point| (2.0 * (a.x - b.x).abs()).max(4.0 * (a.y - b.y).abs());
-        let bent = |pull: f32| {
-            let control = start.towards(end, 0.5).towards(Point::middle_of(self.area), pull);
-            let steps = (dots(start, control) + dots(control, end)).ceil().max(1.0) as u16;
-            let curve = (0..=steps).map(|step| {
-                let fraction = f32::from(step) / f32::from(steps);
-                start.towards(control, fraction).towards(control.towards(end, fraction), fraction)
-            });
-            Vec::from_iter(
-                curve.filter(|point| [from, to].iter().all(|card| !self.cards[*card].contains(point.cell()))),
-            )
+    /// Seats each side beside the next, with a tear between them. `sides` has the places of their nodes in the order of the cards.
+    /// The first node of a side gets the upper seat next to the tear. The first row of the stage stays free for the names of the sides.
+    pub(super) fn split(stage: Rect, sides: &[Vec<usize>], name_cells: u16) -> Option<Geometry> {
+        let area = Rect { y: stage.y + 1, height: stage.height.checked_sub(1)?, ..stage };
+        let nodes = sides.iter().map(Vec::len).sum();
+        let arranged = |tiers_max: u16, height_min: u16| {
+            let shapes =
+                [true, false].map(|has_own_tier| (2..=tiers_max).map(move |tiers| Shape { tiers, has_own_tier }));
+            let mut sizes = sizes(padded(area), nodes, name_cells).filter(|size| size.height >= height_min);
+            sizes.find_map(|size| {
+                shapes.iter().cloned().flatten().find_map(|shape| shape.arrange(stage, area, sides, size))
+            })
         };
-        let is_clear = |path: &Vec<Point>| {
-            path.iter().all(|point| self.is_free(point.cell()))
-                && path.chunk_by(|a, b| a.cell() == b.cell()).count() >= LINK_CELLS_MIN
-        };
-        let mut path = [0.0, 0.5, 1.0, 1.5, 2.0].into_iter().map(bent).find(is_clear).unwrap_or_else(|| bent(2.0));
-        path.retain(|point| self.is_free(point.cell()));
-        path
+        // The links of a tall stack have to run around its cards, so narrower cards are the lesser evil.
+        arranged(3, 3).or_else(|| arranged(TIERS_MAX, 1))
     }
 
-    pub(super) fn is_free(&self, cell: Position) -> bool {
-        self.area.contains(cell) && !self.cards.iter().any(|card| card.contains(cell))
+    pub(super) fn obstacles(&self) -> impl Iterator<Item = &Rect> {
+        self.cards.iter().chain(&self.tears)
+    }
+
+    /// Whether a text may stand here.
+    pub(super) fn is_free(&self, place: Rect) -> bool {
+        self.area.intersection(place) == place && !self.obstacles().any(|obstacle| obstacle.intersects(place))
     }
 }
 
-fn arrange(area: Rect, places: &[(u16, u16)], (width, height): (u16, u16)) -> Option<Vec<Rect>> {
+/// Returns the middle of an area, with a margin if it is large enough for one.
+fn padded(area: Rect) -> Rect {
+    let width = area.width.saturating_sub(if area.width >= 100 { 6 } else { 2 }).min(SIZE_MAX.width);
+    let height = area.height.saturating_sub(if area.height >= 23 || (15..20).contains(&area.height) { 2 } else { 0 });
+    let height = height.min(SIZE_MAX.height);
+    Rect::new(area.x + (area.width - width) / 2, area.y + (area.height - height) / 2, width, height)
+}
+
+/// Returns the sizes of cards to try, the best first.
+fn sizes(area: Rect, nodes: usize, name_cells: u16) -> impl Iterator<Item = Size> {
+    let widened = CARDS.into_iter().flat_map(move |(width, height)| {
+        // A large card has room for a long name anyway.
+        let widenings = if height > 3 { [name_cells.saturating_sub(8); 2] } else { [name_cells, name_cells.min(4)] };
+        widenings.map(|more| (width, Size::new(width + more, height)))
+    });
+    let plain = CARDS.map(|(width, height)| (width, Size::new(width, height)));
+    let is_affordable = move |(width, size): &(u16, Size)| {
+        let covered = nodes as u32 * u32::from(size.width) * u32::from(size.height);
+        *width < LUXURY_WIDTH || covered * 100 <= area.area() * COVERED_PERCENT_MAX
+    };
+    widened.chain(plain).filter(is_affordable).map(|(_, size)| size)
+}
+
+fn arrange(area: Rect, seats: &[(u16, u16)], Size { width, height }: Size) -> Option<Vec<Rect>> {
     let free_width = area.width.checked_sub(width)?;
     let free_height = area.height.checked_sub(height)?;
     let share = |free: u16, percent: u16| (free * percent + 50) / 100;
     let card =
         |(x, y): &(u16, u16)| Rect::new(area.x + share(free_width, *x), area.y + share(free_height, *y), width, height);
-    let cards = Vec::from_iter(places.iter().map(card));
-    // The largest cards are a luxury, so they must leave more room to the links.
-    let rows_between = if height > 3 { 3 } else { 1 };
-    let are_apart = |a: &Rect, b: &Rect| a.x.abs_diff(b.x) >= width + GAP || a.y.abs_diff(b.y) >= height + rows_between;
+    let cards = Vec::from_iter(seats.iter().map(card));
+    let are_apart = |a: &Rect, b: &Rect| a.x.abs_diff(b.x) >= width + GAP || a.y.abs_diff(b.y) > height;
     (0..cards.len()).all(|at| cards[..at].iter().all(|other| are_apart(other, &cards[at]))).then_some(cards)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// How the cards of a side are stacked.
+#[derive(Clone, Copy)]
+struct Shape {
+    tiers: u16,
+    /// Whether the first node has the upper tier to itself.
+    has_own_tier: bool,
+}
 
-    #[test]
-    fn every_link_is_visible_at_the_usual_sizes() {
-        for (width, height) in [(76, 7), (76, 11), (62, 8), (116, 17), (130, 30)] {
-            for nodes in 1..=PLACES.len() {
-                let geometry = Geometry::new(Rect::new(2, 2, width, height), nodes, 0).unwrap();
-                for (from, to) in (0..nodes).flat_map(|from| (0..from).map(move |to| (from, to))) {
-                    assert!(!geometry.path(from, to).is_empty(), "{width}x{height}, {nodes} nodes: {from} to {to}");
-                }
+impl Shape {
+    /// Returns the number of cards in each tier of a side.
+    fn tiers_of(self, nodes: usize) -> Vec<u16> {
+        let first = usize::from(self.has_own_tier);
+        let others = nodes - first;
+        let columns = others.div_ceil(usize::from(self.tiers) - first).max(1);
+        let lower = (0..others).step_by(columns).map(|done| (others - done).min(columns) as u16);
+        std::iter::repeat_n(1, first).chain(lower).collect()
+    }
+
+    fn arrange(self, stage: Rect, area: Rect, sides: &[Vec<usize>], size: Size) -> Option<Geometry> {
+        // A row above the cards and one below them set them off from the edges of their side.
+        let margin = u16::from(area.height >= 16);
+        let inner = Rect { y: area.y + margin, height: area.height - 2 * margin, ..padded(area) };
+        let tear_width = if area.width >= 100 { 5 } else { 3 };
+        let tiers = Vec::from_iter(sides.iter().map(|side| self.tiers_of(side.len())));
+        let columns = |tiers: &Vec<u16>| tiers.iter().copied().max().unwrap_or(1);
+        // Each side keeps two cells between its cards and a tear.
+        let needed = Vec::from_iter(tiers.iter().map(|tiers| columns(tiers) * (size.width + GAP) - GAP));
+        let tears = sides.len() as u16 - 1;
+        let spare = inner.width.checked_sub(needed.iter().sum::<u16>() + tears * (tear_width + 4))?;
+        let tallest = tiers.iter().map(Vec::len).max()? as u16;
+        // The links need two rows between the tiers of large cards.
+        let rows_between = if size.height > 3 { 2 } else { 1 };
+        inner.height.checked_sub(tallest * (size.height + rows_between) - rows_between)?;
+
+        let mut geometry =
+            Geometry { area, cards: vec![Rect::ZERO; sides.iter().map(Vec::len).sum()], ..Geometry::default() };
+        let shares = Vec::from_iter(tiers.iter().map(|tiers| if columns(tiers) == 1 { 3 } else { 2 }));
+        let mut left = inner.x;
+        let mut side_start = stage.x;
+        for (at, side) in sides.iter().enumerate() {
+            // A single column needs the spare cells most, because its leader is right beside the tear.
+            let room = Rect { x: left, width: needed[at] + spare * shares[at] / shares.iter().sum::<u16>(), ..inner };
+            // The first side fills its tiers from the right, so that its first node is next to the tear.
+            let seats = seats_of_side(room, &tiers[at], size, at == 0);
+            for (node, seat) in side.iter().zip(seats) {
+                geometry.cards[*node] = Rect::new(seat.x, seat.y, size.width, size.height);
             }
+            let tear = Rect { x: room.right() + 2, width: tear_width, ..stage };
+            let side_end = if at + 1 == sides.len() { stage.right() } else { tear.x + tear_width / 2 };
+            geometry.sides.push(Rect { x: side_start, width: side_end - side_start, ..stage });
+            if at + 1 < sides.len() {
+                geometry.tears.push(tear);
+            }
+            (left, side_start) = (tear.right() + 2, side_end);
+        }
+        Some(geometry)
+    }
+}
+
+/// Returns the upper left corners of the cards of one side.
+fn seats_of_side(room: Rect, tiers: &[u16], size: Size, is_leftmost: bool) -> Vec<Position> {
+    let spread = |free: u16, at: u16, count: u16| if count > 1 { free * at / (count - 1) } else { free / 2 };
+    let free_width = room.width - size.width;
+    let is_one_column = tiers.iter().all(|count| *count == 1);
+    let mut seats = Vec::new();
+    for (tier, count) in (0..).zip(tiers.iter().copied()) {
+        // A single node stands at the top too, opposite the leader of the other side.
+        let y = room.y + spread(room.height - size.height, tier, (tiers.len() as u16).max(2));
+        for at in 0..count {
+            // A single column stands back from the tear, to leave room for the messages that end there.
+            let from_tear = if is_one_column { free_width } else { spread(free_width, at, count) };
+            seats.push(Position::new(room.x + if is_leftmost { free_width - from_tear } else { from_tear }, y));
         }
     }
+    seats
 }

@@ -1,86 +1,160 @@
-//! The links of the picture, and what travels on them.
+//! The lines of the picture, and texts on top of them that cover neither a card nor each other.
 
 use std::collections::BTreeMap;
 
-use ratatui::layout::{Position, Rect};
-
-use super::geometry::{Geometry, Point};
-use crate::{
-    style::{
-        text::width,
-        theme::{Glyphs, Tone},
-    },
-    views::{
-        braille::{self, DOTS},
-        canvas::Canvas,
-    },
+use ratatui::{
+    layout::{Position, Rect},
+    style::Style,
 };
 
-/// Lines of dots, with texts on top that cover neither a card nor each other.
+use super::{geometry::Geometry, routes::DIRECTIONS};
+use crate::{
+    style::glyphs::Glyphs,
+    views::widgets::canvas::{Canvas, Span},
+};
+
+/// To avoid covering another link, a label moves at most this many cells along its own.
+const DETOUR_MAX: usize = 4;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stroke {
+    Broken,
+    Plain,
+    Heavy,
+}
+
+#[derive(Clone, Copy)]
+struct Piece {
+    /// A bit for each of the [`DIRECTIONS`] in which it goes on.
+    sides: usize,
+    stroke: Stroke,
+    style: Style,
+}
+
 pub(super) struct Wires<'a> {
     geometry: &'a Geometry,
     glyphs: &'a Glyphs,
-    dots: BTreeMap<Position, (u8, Tone)>,
-    texts: Vec<(Rect, Tone, String)>,
+    pieces: BTreeMap<Position, Piece>,
+    texts: Vec<(Rect, Span<'static>)>,
+}
+
+/// Returns the place in [`DIRECTIONS`] of the step from one cell to its neighbour.
+pub(super) fn direction(from: Position, to: Position) -> usize {
+    let step = (i32::from(to.x) - i32::from(from.x), i32::from(to.y) - i32::from(from.y));
+    DIRECTIONS.iter().position(|direction| *direction == step).unwrap_or_default()
 }
 
 impl<'a> Wires<'a> {
     pub(super) fn new(geometry: &'a Geometry, glyphs: &'a Glyphs) -> Wires<'a> {
-        Wires { geometry, glyphs, dots: BTreeMap::new(), texts: Vec::new() }
+        Wires { geometry, glyphs, pieces: BTreeMap::new(), texts: Vec::new() }
     }
 
-    /// Adds a line. Where lines meet, the later one gives the colour.
-    pub(super) fn line(&mut self, points: impl Iterator<Item = Point>, tone: Tone) {
-        for point in points {
-            let bit = DOTS[(point.x.fract() * 2.0) as usize][(point.y.fract() * 4.0) as usize];
-            let cell = self.dots.entry(point.cell()).or_insert((0, tone));
-            *cell = (cell.0 | bit, tone);
+    /// Adds a line, without the first and the last of its cells. Where lines meet, the stronger one gives the look.
+    pub(super) fn line(&mut self, cells: &[Position], stroke: Stroke, style: impl Fn(usize) -> Style) {
+        for (at, step) in cells.windows(3).enumerate() {
+            let sides = 1 << direction(step[1], step[0]) | 1 << direction(step[1], step[2]);
+            let new = Piece { sides, stroke, style: style(at) };
+            let piece = self.pieces.entry(step[1]).or_insert(new);
+            *piece = match stroke {
+                // A trail shows which way its message has taken at a junction.
+                Stroke::Heavy => new,
+                _ if stroke >= piece.stroke => Piece { sides: piece.sides | sides, ..new },
+                _ => Piece { sides: piece.sides | sides, ..*piece },
+            };
         }
     }
 
-    pub(super) fn mark(&mut self, cell: Position, tone: Tone, glyph: &str) {
-        self.texts.push((Rect::new(cell.x, cell.y, 1, 1), tone, glyph.to_owned()));
+    /// Writes a text, whatever is at its place.
+    pub(super) fn write(&mut self, place: Rect, text: Span<'static>) {
+        self.texts.push((place, text));
     }
 
-    /// The head of an arrow that moves along a path. A row is twice as high as a column is wide.
-    pub(super) fn arrow(&self, path: &[Point]) -> &'static str {
-        let (Some(start), Some(end)) = (path.first(), path.last()) else { return self.glyphs.right };
-        let (across, down) = (end.x - start.x, end.y - start.y);
-        match (across.abs() >= 2.0 * down.abs(), across >= 0.0, down >= 0.0) {
-            (true, true, _) => self.glyphs.right,
-            (true, false, _) => self.glyphs.left,
-            (false, _, true) => self.glyphs.below,
-            (false, _, false) => self.glyphs.here,
-        }
+    fn is_free(&self, place: Rect) -> bool {
+        // Two texts in one row keep a cell between them.
+        let with_spaces = Rect { x: place.x.saturating_sub(1), width: place.width + 2, ..place };
+        let is_apart =
+            |other: &Rect| !other.intersects(if place.width > 1 && other.width > 1 { with_spaces } else { place });
+        self.geometry.is_free(place) && self.texts.iter().all(|(other, _)| is_apart(other))
     }
 
-    /// Writes a text beside the head of a path, or else further back on it. Returns its place if there was room.
-    pub(super) fn label(&mut self, travelled: &[Point], tone: Tone, text: &str) -> Option<Rect> {
-        let cells = width(text) as u16;
-        let is_rightwards = travelled.last()?.x >= travelled.first()?.x;
-        let places = travelled.iter().rev().flat_map(|point| {
-            let Position { x, y } = point.cell();
-            let (left, right) = (x.checked_sub(cells), Some(x + 1));
-            let starts = if is_rightwards { [left, right] } else { [right, left] };
-            starts.into_iter().flatten().map(move |start| Rect::new(start, y, cells, 1))
+    /// Writes a text on a route, as near as possible to its cell `head`. Returns its place.
+    /// `text` gets the cell of the route that the label covers, and must always have the same width.
+    pub(super) fn label(
+        &mut self,
+        route: &[Position],
+        head: usize,
+        text: impl Fn(usize) -> Span<'static>,
+    ) -> Option<Rect> {
+        let cells = text(head).width() as u16;
+        let shifts = (0..cells).map(|shift| {
+            if shift % 2 == 0 { cells / 2 + shift / 2 } else { (cells / 2).saturating_sub(shift / 2 + 1) }
         });
-        let is_free = |place: &Rect| {
-            let with_spaces = Rect { x: place.x.saturating_sub(1), width: cells + 2, ..*place };
-            let is_apart = |other: &Rect| !other.intersects(if other.width > 1 { with_spaces } else { *place });
-            place.positions().all(|cell| self.geometry.is_free(cell))
-                && self.texts.iter().all(|(other, ..)| is_apart(other))
+        let places_at = |at: usize| {
+            let Position { x, y } = route[at];
+            shifts.clone().filter_map(move |before| Some((at, Rect::new(x.checked_sub(before)?, y, cells, 1))))
         };
-        let place = places.into_iter().find(is_free)?;
-        self.texts.push((place, tone, text.to_owned()));
+        let candidates = || nearest(route, head).flat_map(places_at).filter(|(_, place)| self.is_free(*place));
+        let covers_only_its_link =
+            |place: &Rect| place.positions().all(|cell| !self.pieces.contains_key(&cell) || route.contains(&cell));
+        let mut near = candidates().take_while(|(at, _)| at.abs_diff(head) <= DETOUR_MAX);
+        let (at, place) = near.find(|(_, place)| covers_only_its_link(place)).or_else(|| candidates().next())?;
+        self.write(place, text(at));
         Some(place)
     }
 
-    pub(super) fn draw(self, canvas: &mut Canvas<'_>) {
-        for (cell, (bits, tone)) in self.dots {
-            canvas.cell(cell, tone, if self.glyphs.has_braille { braille::character(bits) } else { '.' });
-        }
-        for (place, tone, text) in self.texts {
-            canvas.part(place).text_at(0, 0, tone, &text);
+    /// Writes a text beside a route, as near as possible to its cell `head`, where it covers no line.
+    pub(super) fn note(&mut self, route: &[Position], head: usize, text: Span<'static>) -> Option<Rect> {
+        let cells = text.width() as u16;
+        let beside = |at: usize| {
+            let Position { x, y } = route[at];
+            let centred = x.saturating_sub(cells / 2);
+            let starts =
+                [(centred, y.saturating_sub(1)), (centred, y + 1), (x + 2, y), (x.saturating_sub(cells + 1), y)];
+            starts.map(|(x, y)| Rect::new(x, y, cells, 1))
+        };
+        let place = nearest(route, head).flat_map(beside).find(|place| self.is_clear(*place))?;
+        self.write(place, text);
+        Some(place)
+    }
+
+    /// Writes a text in the row above a label or below it, if it covers no line there.
+    pub(super) fn caption(&mut self, label: Rect, row: u16, text: Span<'static>) {
+        let cells = text.width() as u16;
+        let centred = (label.x + label.width / 2).saturating_sub(cells / 2);
+        let starts = (0..=cells).flat_map(|shift| [centred + shift, centred.saturating_sub(shift)]);
+        let overlapping = starts.filter(|x| *x < label.right() && x + cells > label.x);
+        let mut places = overlapping.map(|x| Rect::new(x, row, cells, 1));
+        if let Some(place) = places.find(|place| self.is_clear(*place)) {
+            self.write(place, text);
         }
     }
+
+    /// Whether a text here would cover no line, and have a space between itself and any line or card beside it.
+    fn is_clear(&self, place: Rect) -> bool {
+        let with_spaces = Rect { x: place.x.saturating_sub(1), width: place.width + 2, ..place };
+        let has_lines = with_spaces.positions().any(|cell| self.pieces.contains_key(&cell));
+        !has_lines && self.geometry.is_free(with_spaces) && self.is_free(place)
+    }
+
+    pub(super) fn draw(self, canvas: &mut Canvas<'_>) {
+        for (cell, piece) in self.pieces {
+            let characters = match piece.stroke {
+                Stroke::Broken => &self.glyphs.broken_link,
+                Stroke::Plain => &self.glyphs.link,
+                Stroke::Heavy => &self.glyphs.heavy_link,
+            };
+            canvas.cell(cell, piece.style, characters[piece.sides]);
+        }
+        for (place, text) in self.texts {
+            canvas.drawn.labels.push(place);
+            canvas.part(place).overlay(0, 0, text.into());
+        }
+    }
+}
+
+/// Returns the drawn cells of a route, by their distance from one of them.
+fn nearest(route: &[Position], head: usize) -> impl Iterator<Item = usize> + use<> {
+    let drawn = 1..route.len().saturating_sub(1);
+    let around = (1..route.len()).flat_map(move |distance| [head.checked_sub(distance), Some(head + distance)]);
+    std::iter::once(head).chain(around.flatten()).filter(move |at| drawn.contains(at))
 }

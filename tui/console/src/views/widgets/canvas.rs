@@ -1,84 +1,85 @@
-//! What all views draw with: a part of the screen that puts lines, lists and frames in its place.
+//! What all views draw with: a part of the screen that puts lines and lists in its place.
 //!
 //! Nothing is drawn outside of the part: a line that is too long is cut, and a row that does not exist is left out.
 
 use raftdeck_shared::plain::escaped;
-pub(super) use ratatui::text::{Line, Span};
+pub(in crate::views) use ratatui::text::{Line, Span};
 use ratatui::{
     buffer::Buffer,
     layout::{Position, Rect},
-    style::Style,
-    symbols::border,
-    widgets::{Block, Clear, Padding, Widget as _},
+    style::{Color, Modifier, Style},
+    widgets::Widget as _,
 };
 
 use crate::{
     model::{Drawn, Hit, text_field::Field},
     style::{
-        text::{CHARS_MAX, fit, width, wrap},
+        text::{CHARS_MAX, width, wrap},
         theme::{Skin, Tone},
     },
 };
 
+/// Removes all that a cell has of a style, except for its background.
+const ONLY_BACKGROUND: Style = Style::new().fg(Color::Reset).remove_modifier(Modifier::all());
+
 /// Whether a character is a grapheme of width one: printable ASCII, a dot, an arrow, or a box, block or shape.
 fn fills_one_cell(character: char) -> bool {
-    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '★' | '✓' | '✗')
+    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '★' | '✓' | '✗' | '‖')
 }
 
 /// A part of the screen.
-pub(super) struct Canvas<'a> {
-    pub(super) area: Rect,
-    buf: &'a mut Buffer,
-    skin: &'a Skin,
-    pub(super) drawn: &'a mut Drawn,
-    /// How frames and their titles are drawn.
-    frames: (Tone, Tone),
+pub(in crate::views) struct Canvas<'a> {
+    pub(in crate::views) area: Rect,
+    pub(super) buf: &'a mut Buffer,
+    pub(in crate::views) skin: &'a Skin,
+    pub(in crate::views) drawn: &'a mut Drawn,
+    pub(super) has_focus: bool,
 }
 
 impl<'a> Canvas<'a> {
-    pub(super) fn new(skin: &'a Skin, area: Rect, buf: &'a mut Buffer, drawn: &'a mut Drawn) -> Canvas<'a> {
-        Canvas { area: area.intersection(buf.area), buf, skin, drawn, frames: (Tone::Dim, Tone::Focus) }
+    pub(in crate::views) fn new(skin: &'a Skin, area: Rect, buf: &'a mut Buffer, drawn: &'a mut Drawn) -> Canvas<'a> {
+        Canvas { area: area.intersection(buf.area), buf, skin, drawn, has_focus: false }
     }
 
-    pub(super) fn part(&mut self, area: Rect) -> Canvas<'_> {
+    pub(in crate::views) fn part(&mut self, area: Rect) -> Canvas<'_> {
         Canvas {
             area: area.intersection(self.area),
             buf: self.buf,
             skin: self.skin,
             drawn: self.drawn,
-            frames: self.frames,
+            has_focus: self.has_focus,
         }
     }
 
     /// Returns the part without its first rows.
-    pub(super) fn below(&mut self, rows: usize) -> Canvas<'_> {
+    pub(in crate::views) fn below(&mut self, rows: usize) -> Canvas<'_> {
         let rows = u16::try_from(rows).unwrap_or(u16::MAX).min(self.area.height);
         self.part(Rect { y: self.area.y + rows, height: self.area.height - rows, ..self.area })
     }
 
     /// Returns the part without its last rows.
-    pub(super) fn above(&mut self, rows: usize) -> Canvas<'_> {
+    pub(in crate::views) fn above(&mut self, rows: usize) -> Canvas<'_> {
         self.part(Rect { height: self.area.height.saturating_sub(rows as u16), ..self.area })
     }
 
-    /// Sets how frames and their titles are drawn.
-    pub(super) fn with_frames(self, frame: Tone, title: Tone) -> Canvas<'a> {
-        Canvas { frames: (frame, title), ..self }
+    pub(in crate::views) fn row(&mut self, row: usize) -> Canvas<'_> {
+        self.part(self.area.rows().nth(row).unwrap_or_default())
     }
 
-    pub(super) fn width(&self) -> usize {
+    /// Sets whether the panels in this part have the keyboard's focus among others.
+    pub(in crate::views) fn with_focus(self, has_focus: bool) -> Canvas<'a> {
+        Canvas { has_focus, ..self }
+    }
+
+    pub(in crate::views) fn width(&self) -> usize {
         self.area.width.into()
     }
 
-    pub(super) fn height(&self) -> usize {
+    pub(in crate::views) fn height(&self) -> usize {
         self.area.height.into()
     }
 
-    pub(super) fn screen_width(&self) -> u16 {
-        self.buf.area.width
-    }
-
-    pub(super) fn line<'l>(&mut self, row: usize, line: impl Into<Line<'l>>) {
+    pub(in crate::views) fn line<'l>(&mut self, row: usize, line: impl Into<Line<'l>>) {
         let Some(area) = self.area.rows().nth(row) else { return };
         let line = line.into();
         let is_simple = line.alignment.is_none()
@@ -94,43 +95,54 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    pub(super) fn text(&mut self, row: usize, tone: Tone, text: &str) {
+    pub(in crate::views) fn text(&mut self, row: usize, tone: Tone, text: &str) {
         self.line(row, self.skin.span(tone, text));
     }
 
     /// Draws a text from a column on, over what is there.
-    pub(super) fn text_at(&mut self, column: usize, row: usize, tone: Tone, text: &str) {
+    pub(in crate::views) fn text_at(&mut self, column: usize, row: usize, tone: Tone, text: &str) {
         self.overlay(column, row, self.skin.span(tone, text).into());
     }
 
     /// As [`Canvas::text_at`], for a line of several tones.
-    pub(super) fn overlay(&mut self, column: usize, row: usize, mut line: Line<'_>) {
+    pub(in crate::views) fn overlay(&mut self, column: usize, row: usize, mut line: Line<'_>) {
         let column = (column as u16).min(self.area.width);
         let area = Rect { x: self.area.x + column, width: self.area.width - column, ..self.area };
-        line.iter_mut().for_each(|span| span.style = Style::reset().patch(span.style));
+        line.iter_mut().for_each(|span| span.style = ONLY_BACKGROUND.patch(span.style));
         self.part(area).line(row, line);
     }
 
-    /// Draws one character at a position of the screen.
-    pub(super) fn cell(&mut self, position: Position, tone: Tone, character: char) {
+    /// As [`Canvas::overlay`], so that the line ends this many columns before the right edge.
+    pub(in crate::views) fn overlay_right(&mut self, margin: usize, row: usize, line: Line<'_>) {
+        self.overlay(self.width().saturating_sub(line.width() + margin), row, line);
+    }
+
+    pub(in crate::views) fn overlay_centred(&mut self, row: usize, line: Line<'_>) {
+        self.overlay(self.width().saturating_sub(line.width()) / 2, row, line);
+    }
+
+    /// Draws one character at a position of the screen. It keeps the background that is there, unless the style has one.
+    pub(in crate::views) fn cell(&mut self, position: Position, style: Style, character: char) {
         if self.area.contains(position) {
-            self.buf[position].set_char(character).set_style(self.skin.style(tone));
+            self.buf[position].set_char(character).set_style(ONLY_BACKGROUND.patch(style));
         }
     }
 
-    /// Draws a frame without a title.
-    pub(super) fn border(&mut self, set: border::Set<'_>, tone: Tone) {
-        Block::bordered().border_set(set).border_style(self.skin.style(tone)).render(self.area, self.buf);
+    /// Adds a style, such as a background, to the whole part.
+    pub(in crate::views) fn fill(&mut self, style: Style) {
+        if style != Style::new() {
+            self.buf.set_style(self.area, style);
+        }
     }
 
-    pub(super) fn lines<'l>(&mut self, lines: impl IntoIterator<Item = Line<'l>>) {
+    pub(in crate::views) fn lines<'l>(&mut self, lines: impl IntoIterator<Item = Line<'l>>) {
         for (row, line) in lines.into_iter().take(self.height()).enumerate() {
             self.line(row, line);
         }
     }
 
     /// Says what a click on some columns of a row means.
-    pub(super) fn hit(&mut self, row: usize, columns: std::ops::Range<usize>, hit: Hit) {
+    pub(in crate::views) fn hit(&mut self, row: usize, columns: std::ops::Range<usize>, hit: Hit) {
         if let Some(line) = self.area.rows().nth(row) {
             let [start, end] = [columns.start, columns.end].map(|column| column.min(self.width()) as u16);
             self.drawn.hits.push((Rect { x: line.x + start, width: end - start, ..line }, hit));
@@ -138,14 +150,18 @@ impl<'a> Canvas<'a> {
     }
 
     /// Draws the cursor over a row.
-    pub(super) fn cursor(&mut self, row: usize) {
-        if let Some(area) = self.area.rows().nth(row) {
-            self.buf.set_style(area, self.skin.style(Tone::Cursor));
-        }
+    pub(in crate::views) fn cursor(&mut self, row: usize) {
+        let selection = self.skin.selection();
+        self.row(row).fill(selection);
     }
 
     /// Draws a list with a mark in front of the row under the cursor. If not all rows fit, that row is in the middle.
-    pub(super) fn list<'l>(&mut self, count: usize, cursor: Option<usize>, row: impl Fn(usize) -> Vec<Span<'l>>) {
+    pub(in crate::views) fn list<'l>(
+        &mut self,
+        count: usize,
+        cursor: Option<usize>,
+        row: impl Fn(usize) -> Vec<Span<'l>>,
+    ) {
         let start = window(count, self.height(), cursor.unwrap_or_default());
         for (at, item) in (start..count).take(self.height()).enumerate() {
             let is_chosen = cursor == Some(item);
@@ -156,93 +172,15 @@ impl<'a> Canvas<'a> {
             }
         }
     }
-
-    /// Draws a frame with a title at the left and a state at the right. Returns the part inside. If there is not enough
-    /// room, the title ends at its first two spaces, and the state is cut.
-    pub(super) fn frame(&mut self, title: &str, tone: Tone, state: &str) -> Canvas<'_> {
-        let room = self.width().saturating_sub(5);
-        let short = title.split("  ").next().unwrap_or(title);
-        let title = if width(title) + width(state) + 3 <= room { title } else { short };
-        let left = room.saturating_sub(width(title) + 3);
-        let mut block = self.block(title);
-        if !state.is_empty() && left > 0 {
-            let state = fit(state, width(state).min(left), false);
-            block = block.title(
-                Line::from(Span::styled(format!(" {state} "), Style::reset().patch(self.skin.style(tone))))
-                    .right_aligned(),
-            );
-        }
-        self.inside(block)
-    }
-
-    /// Turns the upper corners of the frame that fills this part into joints.
-    pub(super) fn join_to_frame_above(&mut self) {
-        if self.area.is_empty() {
-            return;
-        }
-        for (x, joint) in [self.area.left(), self.area.right() - 1].into_iter().zip(self.skin.glyphs.joints) {
-            self.buf[(x, self.area.y)].set_symbol(joint);
-        }
-    }
-
-    /// Turns the left corners of the frame that fills this part into joints.
-    pub(super) fn join_to_frame_at_left(&mut self) {
-        if self.area.is_empty() {
-            return;
-        }
-        for (y, joint) in [self.area.top(), self.area.bottom() - 1].into_iter().zip(self.skin.glyphs.dividers) {
-            self.buf[(self.area.x, y)].set_symbol(joint);
-        }
-    }
-
-    /// The places in the first row at which a line between two panes above it ends.
-    pub(super) fn dividers_in_first_row(&self) -> Vec<Position> {
-        let first_row = self.area.positions().take(self.width());
-        first_row.filter(|place| self.buf[*place].symbol() == self.skin.glyphs.dividers[1]).collect()
-    }
-
-    /// Draws such ends again where a plain border has covered them.
-    pub(super) fn restore_dividers(&mut self, places: &[Position]) {
-        for &place in places {
-            if self.buf[place].symbol() == self.skin.glyphs.border.horizontal_top {
-                self.buf[place].set_symbol(self.skin.glyphs.dividers[1]);
-            }
-        }
-    }
-
-    /// Draws an empty box in the middle, over what is there. Returns the part inside.
-    pub(super) fn popup(&mut self, title: &str, width: usize, height: usize) -> Canvas<'_> {
-        let (width, height) = (width.min(self.width()) as u16, height.min(self.height()) as u16);
-        let (x, y) = (self.area.x + (self.area.width - width) / 2, self.area.y + (self.area.height - height) / 2);
-        self.area = Rect { x, y, width, height };
-        self.frames = (Tone::Focus, Tone::Focus);
-        Clear.render(self.area, self.buf);
-        self.drawn.hits.clear();
-        self.inside(self.block(title).padding(Padding::horizontal(1)))
-    }
-
-    fn block<'b>(&self, title: &str) -> Block<'b> {
-        let (frame, name) = self.frames;
-        let title = Span::styled(format!(" {title} "), Style::reset().patch(self.skin.style(name)));
-        Block::bordered().border_set(self.skin.glyphs.border).border_style(self.skin.style(frame)).title(title)
-    }
-
-    fn inside(&mut self, block: Block<'_>) -> Canvas<'_> {
-        let inside = block.inner(self.area);
-        // The upper border may have been the lower one of another frame.
-        Clear.render(Rect { height: self.area.height.min(1), ..self.area }, self.buf);
-        block.render(self.area, self.buf);
-        self.part(inside)
-    }
 }
 
 /// Returns the first of `rows` rows to show, so that the row under the cursor is among them.
-pub(super) fn window(count: usize, rows: usize, cursor: usize) -> usize {
+pub(in crate::views) fn window(count: usize, rows: usize, cursor: usize) -> usize {
     cursor.saturating_sub(rows / 2).min(count.saturating_sub(rows))
 }
 
 /// Breaks a text into lines of at most `room` cells. The first line starts with the label, the others are indented.
-pub(super) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Vec<Line<'static>> {
+pub(in crate::views) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Vec<Line<'static>> {
     let indent = Span::raw(" ".repeat(label.width()));
     let labels = std::iter::once(label).chain(std::iter::repeat(indent.clone()));
     let parts = wrap(&text.content, room.saturating_sub(indent.width()));
@@ -250,7 +188,7 @@ pub(super) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Ve
 }
 
 /// Returns the text of a field that is being edited, with its cursor. A text of more than `room` cells is cut at its beginning.
-pub(super) fn edited(skin: &Skin, field: &Field, room: usize) -> [Span<'static>; 3] {
+pub(in crate::views) fn edited(skin: &Skin, field: &Field, room: usize) -> [Span<'static>; 3] {
     let (before, after) = field.halves();
     let before = escaped(before.as_bytes());
     let after = escaped(after.as_bytes());

@@ -119,7 +119,7 @@ impl Kill {
         if !self.hard {
             node.check_faults()
         } else if !cluster.is_local {
-            Err("this is not a local cluster: kill its nodes on their hosts".to_owned())
+            Err("this cluster was not started by `up`: kill its nodes on their hosts".to_owned())
         } else if node.id.is_some_and(|id| cluster.stopped.contains(&id)) {
             Err(format!("{} is not running", node.name))
         } else {

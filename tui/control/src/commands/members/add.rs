@@ -206,7 +206,7 @@ impl Change for Add {
     }
 }
 
-const NOT_LOCAL: &str = "this is not a local cluster: start the new node on its host, and name its --api";
+const NOT_LOCAL: &str = "this cluster was not started by `up`: start the new node on its host, and name its --api";
 
 impl Add {
     /// Checks the node that answers at `--api`.

@@ -40,7 +40,7 @@ const VOTERS_WITH_SPARE: usize = 3;
 
 const WITHIN_DEFAULT: &str = "30s";
 
-const NOT_LOCAL: &str = "this is not a local cluster: restart its nodes on their hosts";
+const NOT_LOCAL: &str = "this cluster was not started by `up`: restart its nodes on their hosts";
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Restart {

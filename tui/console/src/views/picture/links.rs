@@ -1,0 +1,306 @@
+//! The links of the picture, and the messages on them. Only leaders, candidates, faults and messages have links.
+
+use std::collections::BTreeSet;
+
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{MessageKind, Role, SentMessage, VoteRefusal},
+};
+use raftdeck_types::ordered::Order as _;
+use ratatui::layout::{Position, Rect};
+
+use super::{
+    Picture, message,
+    routes::{self, End, Link},
+    wires::{Stroke, Wires, direction},
+};
+use crate::{
+    model::Hit,
+    style::theme::Tone,
+    views::widgets::canvas::{Canvas, Span},
+    world::{
+        fault,
+        status::Status,
+        traffic::{CUT_AT, Flight, is_heartbeat},
+    },
+};
+
+/// The length of the trail behind a message, and the share of its colour at the far end.
+const TRAIL_CELLS: usize = 14;
+const TRAIL_FADED_PERCENT: usize = 55;
+
+const NAME_CELLS: usize = 6;
+
+/// A link between two cards that is drawn with or without a message on it.
+struct Standing {
+    from: usize,
+    to: usize,
+}
+
+pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
+    let standing = standing_links(picture);
+    let flights = visible_flights(picture);
+    let mut links = Vec::from_iter(standing.iter().map(|link| (link.from, End::Card(link.to))));
+    for (_, link) in &flights {
+        if !links.contains(link) && reversed(*link).is_none_or(|back| !links.contains(&back)) {
+            links.push(*link);
+        }
+    }
+    let routes = routes::find(&picture.geometry, &links);
+    let route_of = |link: Link| match links.iter().position(|known| *known == link) {
+        Some(at) => routes[at].to_vec(),
+        None => {
+            let back = links.iter().position(|known| Some(*known) == reversed(link));
+            back.map_or_else(Vec::new, |at| routes[at].iter().rev().copied().collect())
+        }
+    };
+
+    let skin = &picture.model.skin;
+    let mut wires = Wires::new(&picture.geometry, &skin.glyphs);
+    let states = Vec::from_iter(standing.iter().map(|link| state(picture, link)));
+    for (at, route) in routes.iter().enumerate() {
+        let (stroke, style) = match states.get(at) {
+            Some(State::Silent | State::Cut(_)) => (Stroke::Broken, skin.shade(Tone::Bad, 70)),
+            Some(State::Disturbed(_)) => (Stroke::Broken, skin.shade(Tone::Warn, 80)),
+            Some(State::Voted) => (Stroke::Plain, skin.shade(Tone::Good, 100)),
+            Some(State::Fine) | None => (Stroke::Plain, skin.faint()),
+        };
+        // A message that ends at a tear has only its trail.
+        if matches!(links[at].1, End::Card(_)) {
+            wires.line(route, stroke, |_| style);
+        }
+    }
+
+    if let Some(cursor) = picture.cursor() {
+        wires.write(cursor, skin.span(Tone::You, skin.glyphs.cursor));
+    }
+
+    // Texts come in the order of their importance, because those without room are left out.
+    let travelling = flights.iter().map(|(flight, link)| Travelling::new(*flight, route_of(*link), link.1));
+    let mut travelling = Vec::from_iter(travelling.flatten());
+    travelling.iter().for_each(|message| message.add_trail(picture, &mut wires));
+    canvas.drawn.flights.extend(travelling.iter().map(|message| message.flight));
+    travelling.order_by_key(|message| {
+        (!message.is_granted_vote(), is_heartbeat(&message.flight.message), message.flight.is_lost)
+    });
+    for (state, route) in states.iter().zip(&routes) {
+        add_mark(picture, state, route, &mut wires);
+    }
+    let is_crowded = travelling.len() >= picture.nodes.len();
+    let labels = Vec::from_iter(travelling.iter().map(|message| message.add_label(picture, is_crowded, &mut wires)));
+    for (message, label) in travelling.iter().zip(labels) {
+        let Some(label) = label else { continue };
+        canvas.drawn.hits.push((label, Hit::Message(message.flight.message)));
+        if message.flight.is_lost && label.width > 1 && message.has_arrived() {
+            wires.caption(label, label.y + 1, skin.span(Tone::Bad, format!("{} dropped", skin.glyphs.down)));
+        }
+        if let Some(name) = message::name_above(&message.flight.message).filter(|_| label.width > 1) {
+            wires.caption(label, label.y.saturating_sub(1), skin.span(Tone::Dim, name));
+        }
+    }
+    for (state, route) in states.iter().zip(&routes) {
+        let note = match state {
+            State::Silent => Span::styled("no answer", skin.shade(Tone::Bad, 100)),
+            State::Voted => skin.strong(Tone::Good, format!("{} vote", skin.glyphs.good)),
+            State::Fine | State::Cut(_) | State::Disturbed(_) => continue,
+        };
+        wires.note(route, route.len() * 2 / 3, note);
+    }
+    wires.draw(canvas);
+}
+
+fn reversed((from, to): Link) -> Option<Link> {
+    match to {
+        End::Card(to) => Some((to, End::Card(from))),
+        End::Tear(_) => None,
+    }
+}
+
+/// Returns the links of the leaders and the candidates, and then those that have a fault. No link crosses a tear.
+fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
+    let statuses = Vec::from_iter(picture.nodes.iter().map(|(_, node)| node.live_status()));
+    let cards = &picture.geometry.cards;
+    let is_hub =
+        |at: &usize| statuses[*at].is_some_and(|status| matches!(status.role(), Role::Leader | Role::Candidate));
+    let mut hubs = Vec::from_iter((0..cards.len()).filter(is_hub));
+    hubs.order_by_key(|at| Some(picture.nodes[*at].0) != picture.overview.leader);
+
+    let candidates = statuses.iter().flatten().filter(|status| status.role() == Role::Candidate).count();
+    let mut pairs = Vec::new();
+    for &from in &hubs {
+        // The nearest nodes choose their way first, so that the links fan out without crossing.
+        let mut others = Vec::from_iter(0..cards.len());
+        // The links of several rivals would cover the picture, so each has only those of its votes.
+        if let Some(rival) = statuses[from].filter(|status| status.role() == Role::Candidate && candidates > 1) {
+            let votes = picture.model.shown().votes(rival.id());
+            others.retain(|to| picture.nodes[*to].1.id.is_some_and(|id| votes.contains(&id)));
+        }
+        others.order_by_key(|to| cards[from].x.abs_diff(cards[*to].x) + 4 * cards[from].y.abs_diff(cards[*to].y));
+        pairs.extend(others.into_iter().map(|to| (from, to)));
+    }
+    for (from, status) in statuses.iter().enumerate() {
+        let peers = status.iter().flat_map(|status| &status.faults).filter_map(fault::peer);
+        pairs.extend(peers.filter_map(|peer| picture.card_of(peer)).map(|to| (from, to)));
+    }
+    let mut seen = BTreeSet::new();
+    let mut links = Vec::new();
+    for (from, to) in pairs {
+        let is_member = !picture.model.shown().gone(picture.nodes[to].1);
+        if from != to
+            && is_member
+            && picture.tear_between(from, to).is_none()
+            && seen.insert((from.min(to), from.max(to)))
+        {
+            links.push(Standing { from, to });
+        }
+    }
+    links
+}
+
+enum State {
+    Fine,
+    /// The candidate has counted the vote of the other node.
+    Voted,
+    /// The other node is down.
+    Silent,
+    /// With the words of its mark.
+    Cut(String),
+    /// It has another fault, which these words describe.
+    Disturbed(String),
+}
+
+fn state(picture: &Picture<'_>, link: &Standing) -> State {
+    let (world, glyphs) = (picture.model.shown(), &picture.model.skin.glyphs);
+    let (from, to) = (picture.nodes[link.from].1, picture.nodes[link.to].1);
+    let Some((from_id, to_id)) = from.id.zip(to.id) else { return State::Fine };
+    let one_way = |sender: &str, receiver: &str| {
+        let [sender, receiver] = [sender, receiver].map(|name| world.short_name(name, NAME_CELLS));
+        State::Cut(format!("{} {sender}{}{receiver}", glyphs.down, glyphs.leads_to))
+    };
+    let fault_towards = |status: Option<&Status>, peer: NodeId| {
+        status?.faults.iter().find(|own| fault::peer(own) == Some(peer)).map(fault::describe)
+    };
+    let is_candidate = from.live_status().is_some_and(|status| status.role() == Role::Candidate);
+    match (world.is_cut(from_id, to_id), world.is_cut(to_id, from_id)) {
+        _ if world.is_down(picture.overview, to) => State::Silent,
+        (true, true) => State::Cut(format!("{} cut", glyphs.down)),
+        (true, false) => one_way(&from.name, &to.name),
+        (false, true) => one_way(&to.name, &from.name),
+        (false, false) if is_candidate && world.votes(from_id).contains(&to_id) => State::Voted,
+        (false, false) => {
+            let fault = fault_towards(from.live_status(), to_id).or_else(|| fault_towards(to.live_status(), from_id));
+            fault.map_or(State::Fine, State::Disturbed)
+        }
+    }
+}
+
+/// Marks a fault on its link: in words if there is room, or else with one sign.
+fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mut Wires<'_>) {
+    let skin = &picture.model.skin;
+    let middle = route.len() / 2;
+    let (tone, words, sign, at) = match state {
+        State::Cut(words) => (Tone::Bad, Some(words), skin.glyphs.down, middle),
+        State::Disturbed(words) => (Tone::Warn, Some(words), "~", middle),
+        State::Silent => (Tone::Bad, None, skin.glyphs.down, route.len().saturating_sub(2)),
+        State::Fine | State::Voted => return,
+    };
+    let in_words =
+        |words| wires.label(route, at, |_| skin.span(tone, format!(" {words} ")).patch_style(skin.tint(tone, 20)));
+    if words.and_then(in_words).is_none() {
+        wires.label(route, at, |_| skin.span(tone, sign));
+        words.and_then(|words| wires.note(route, at, skin.span(tone, words.clone())));
+    }
+}
+
+/// Returns the messages to draw, each with its link. Of those that a sender loses at one tear, the first stands for all.
+fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
+    let world = picture.model.shown();
+    let mut flights: Vec<(Flight, Link)> = Vec::new();
+    let mut all = picture.model.flights();
+    all.order_by_key(|flight| is_heartbeat(&flight.message));
+    for flight in all {
+        let SentMessage { from, to, .. } = flight.message;
+        let Some((from, to)) = picture.card_of(NodeId(from)).zip(picture.card_of(NodeId(to))) else { continue };
+        let link = (from, picture.tear_between(from, to).map_or(End::Card(to), End::Tear));
+        let is_for_nobody = world.is_down(picture.overview, picture.nodes[to].1);
+        // A message that crossed just before the cut has no way to be drawn on.
+        let has_crossed = matches!(link.1, End::Tear(_)) && !flight.is_lost;
+        if !is_for_nobody && !has_crossed && flights.iter().all(|(_, known)| *known != link) {
+            flights.push((flight, link));
+        }
+    }
+    flights.order_by_key(|(flight, _)| (flight.message.from, flight.message.to));
+    flights
+}
+
+/// A message with its route, from the sender on.
+struct Travelling {
+    flight: Flight,
+    route: Vec<Position>,
+    /// The cell of the route at which it is.
+    head: usize,
+}
+
+impl Travelling {
+    fn new(flight: Flight, mut route: Vec<Position>, end: End) -> Option<Travelling> {
+        // A lost message gets as far as the tear, or else to the middle of its link.
+        if flight.is_lost && matches!(end, End::Card(_)) {
+            route.truncate(route.len() / 2 + 2);
+        }
+        let progress = if flight.is_lost { flight.progress / CUT_AT } else { flight.progress };
+        let head = 1 + (route.len().checked_sub(3)? as f32 * progress.min(1.0)).round() as usize;
+        Some(Travelling { flight, route, head })
+    }
+
+    fn is_granted_vote(&self) -> bool {
+        self.flight.message.kind() == MessageKind::Vote && self.flight.message.refusal() == VoteRefusal::None
+    }
+
+    fn has_arrived(&self) -> bool {
+        self.head + 2 == self.route.len()
+    }
+
+    fn add_trail(&self, picture: &Picture<'_>, wires: &mut Wires<'_>) {
+        let start = if self.flight.is_lost { 0 } else { self.head.saturating_sub(TRAIL_CELLS) };
+        let style = |at: usize| {
+            let behind = (self.head - 1 - start - at).min(TRAIL_CELLS);
+            let percent = 100 - (100 - TRAIL_FADED_PERCENT) * behind / TRAIL_CELLS;
+            picture.model.skin.shade(Tone::Term(self.flight.message.term), percent as u8)
+        };
+        wires.line(&self.route[start..=self.head + 1], Stroke::Heavy, style);
+    }
+
+    /// Writes the message on its link, or only its arrow if there is no room or nothing to say. Returns the place.
+    fn add_label(&self, picture: &Picture<'_>, is_crowded: bool, wires: &mut Wires<'_>) -> Option<Rect> {
+        let (model, skin) = (picture.model, &picture.model.skin);
+        let message = self.flight.message;
+        let arrow = |at: usize| {
+            let glyphs = &skin.glyphs;
+            [glyphs.right, glyphs.below, glyphs.left, glyphs.here][direction(self.route[at], self.route[at + 1])]
+        };
+        let (tone, words) = message::label(model, &message, is_crowded);
+        let style = match tone {
+            _ if model.opened_message == Some(message) => skin.solid(Tone::Focus),
+            _ if self.flight.is_lost && skin.is_painted() => skin.style(Tone::Title).patch(skin.tint(Tone::Bad, 32)),
+            _ if self.flight.is_lost => skin.solid(Tone::Bad),
+            // A solid warning would look like the title of a candidate.
+            Tone::Warn if skin.is_painted() => skin.strong(tone, "").style.patch(skin.tint(tone, 25)),
+            _ => skin.solid(tone),
+        };
+        let chip = |at: usize| match arrow(at) {
+            right if right == skin.glyphs.right => Span::styled(format!(" {words} {right} "), style),
+            other => Span::styled(format!(" {other} {words} "), style),
+        };
+        // The small picture of the overview has no room for words.
+        let has_words = model.is_stage() && !words.is_empty();
+        if has_words && let Some(place) = wires.label(&self.route, self.head, chip) {
+            return Some(place);
+        }
+        let tone = if self.flight.is_lost { Tone::Bad } else { Tone::Term(message.term) };
+        let head = wires.label(&self.route, self.head, |at| skin.span(tone, arrow(at)));
+        let may_stand_beside = has_words && (!is_crowded || self.is_granted_vote());
+        let beside =
+            may_stand_beside.then(|| wires.note(&self.route, self.head, Span::styled(format!(" {words} "), style)));
+        beside.flatten().or(head)
+    }
+}

@@ -1,0 +1,92 @@
+//! Graphs: a shaded area with one column for each value, and its one-row form for tables.
+
+use ratatui::{layout::Position, style::Modifier};
+
+use super::canvas::{Canvas, Span};
+use crate::style::theme::{Skin, Tone};
+
+/// How much of its colour an area has at its base and at the far edge, in percent.
+const SHADE_AT_BASE: usize = 34;
+const SHADE_AT_EDGE: usize = 92;
+
+/// The steps in which a cell can be filled.
+const EIGHTHS: usize = 8;
+
+/// A peak of more than this many times the usual high value is a burst. The scale then ends a little above the usual values.
+const BURST_FACTOR: f64 = 2.0;
+const HEADROOM_FACTOR: f64 = 1.4;
+
+/// The usual high value is the one that this share of the values does not exceed.
+const USUAL_PERCENT: usize = 80;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::views) enum Growth {
+    Up,
+    Down,
+}
+
+/// Returns the highest value that a graph has to show in full. A burst is cut off, so that it does not flatten all the rest.
+pub(in crate::views) fn ceiling(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values = Vec::from_iter(values.filter(|value| *value > 0.0));
+    values.sort_by(f64::total_cmp);
+    let Some(peak) = values.last() else { return 0.0 };
+    let usual = values[values.len() * USUAL_PERCENT / 100];
+    if *peak > BURST_FACTOR * usual { HEADROOM_FACTOR * usual } else { *peak }
+}
+
+/// Fills a canvas with an area. `top` is the value at its far edge, and an arrow marks each value beyond that.
+pub(in crate::views) fn draw_area(
+    values: impl Iterator<Item = Option<f64>>,
+    top: f64,
+    tone: Tone,
+    growth: Growth,
+    mut canvas: Canvas<'_>,
+) {
+    let (skin, area, rows) = (canvas.skin, canvas.area, canvas.height());
+    let shade_of_half = |half: usize| {
+        let percent = SHADE_AT_BASE + (SHADE_AT_EDGE - SHADE_AT_BASE) * half / (2 * rows - 1);
+        if rows == 1 { SHADE_AT_EDGE as u8 } else { percent as u8 }
+    };
+    let first = |mark: &str| mark.chars().next().unwrap_or(' ');
+    let rise = |eighths: usize| first(skin.glyphs.rises[eighths - 1]);
+    for (x, value) in (area.left()..area.right()).zip(values) {
+        let Some(value) = value else { continue };
+        let height = (value / top * (rows * EIGHTHS) as f64).ceil() as usize;
+        for level in 0..height.div_ceil(EIGHTHS).min(rows) {
+            let y = if growth == Growth::Up { area.bottom() - 1 - level as u16 } else { area.top() + level as u16 };
+            let (near, far) = (shade_of_half(2 * level), shade_of_half(2 * level + 1));
+            let filled = (height - level * EIGHTHS).min(EIGHTHS);
+            let (style, character) = match growth {
+                _ if value > top && level + 1 == rows && rows > 1 => {
+                    let arrow = if growth == Growth::Up { skin.glyphs.here } else { skin.glyphs.below };
+                    (skin.shade(tone, 100), first(arrow))
+                }
+                Growth::Down if !skin.glyphs.has_blocks => (skin.shade(tone, far), ':'),
+                Growth::Up if filled == EIGHTHS && skin.is_painted() && skin.glyphs.has_blocks => {
+                    (skin.shade(tone, near).patch(skin.tint(tone, far)), '▄')
+                }
+                Growth::Down if filled == EIGHTHS && skin.is_painted() => {
+                    (skin.shade(tone, far).patch(skin.tint(tone, near)), '▄')
+                }
+                // There are no blocks that hang from the top, so the empty rest of the cell is drawn in reverse.
+                Growth::Down if filled < EIGHTHS => {
+                    (skin.shade(tone, near).add_modifier(Modifier::REVERSED), rise(EIGHTHS - filled))
+                }
+                Growth::Up | Growth::Down => (skin.shade(tone, near), rise(filled)),
+            };
+            canvas.cell(Position::new(x, y), style, character);
+        }
+    }
+}
+
+/// Returns a graph of one row, scaled to its own peak. The newest value is at its right end.
+pub(in crate::views) fn sparkline(skin: &Skin, values: &[Option<u64>], tone: Tone, cells: usize) -> Span<'static> {
+    // The highest bar leaves a gap to the row above.
+    const RISE_MAX: u128 = 5;
+    let values = &values[values.len().saturating_sub(cells)..];
+    let peak = values.iter().flatten().copied().max().unwrap_or(0).max(1);
+    let rise = |value: u64| skin.glyphs.rises[(u128::from(value) * RISE_MAX).div_ceil(peak.into()) as usize];
+    let bars: String = values.iter().map(|value| value.map_or(" ", rise)).collect();
+    let percent = if matches!(tone, Tone::Warn | Tone::Bad) { 100 } else { 60 };
+    Span::styled(" ".repeat(cells - values.len()) + &bars, skin.shade(tone, percent))
+}

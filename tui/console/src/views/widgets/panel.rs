@@ -1,0 +1,76 @@
+//! A panel: a frame with a title at the left of its upper border, and a note at the right.
+
+use ratatui::{
+    layout::{Margin, Rect},
+    style::Style,
+    symbols::border,
+    widgets::{Block, Clear, Widget as _},
+};
+
+use super::canvas::{Canvas, Line, Span};
+use crate::style::{
+    text::{fit, width},
+    theme::{Surface, Tone},
+};
+
+/// The corner and one piece of the border, before the title and after the note.
+const CORNER_CELLS: usize = 2;
+
+impl Canvas<'_> {
+    /// Draws a panel whose note has one tone, and returns the part inside. Without room for both, the title ends at its first two
+    /// spaces, and the note is cut.
+    pub(in crate::views) fn frame(&mut self, title: &str, tone: Tone, note: &str) -> Canvas<'_> {
+        // The title and the note each have a space on both sides, and a piece of the border is between them.
+        let room = self.width().saturating_sub(2 * CORNER_CELLS + 5);
+        let title = if width(title) + width(note) <= room { title } else { title.split("  ").next().unwrap_or(title) };
+        let note = fit(note, width(note).min(room.saturating_sub(width(title))), false);
+        self.panel(title, self.skin.span(tone, note).into())
+    }
+
+    /// Draws a panel, and returns the part inside.
+    pub(in crate::views) fn panel(&mut self, title: &str, mut note: Line<'_>) -> Canvas<'_> {
+        // The upper border may have been the lower one of another panel.
+        Clear.render(Rect { height: self.area.height.min(1), ..self.area }, self.buf);
+        self.border(self.skin.glyphs.border, self.skin.frame());
+        self.title(title);
+        if note.width() > 0 {
+            note.spans.insert(0, Span::raw(" "));
+            note.push_span(" ");
+            self.overlay_right(CORNER_CELLS, 0, note);
+        }
+        self.part(self.area.inner(Margin::new(1, 1)))
+    }
+
+    fn title(&mut self, title: &str) {
+        let tone = if self.has_focus { Tone::Focus } else { Tone::Title };
+        let room = self.width().saturating_sub(2 * CORNER_CELLS + 2);
+        self.text_at(CORNER_CELLS, 0, tone, &format!(" {} ", fit(title, width(title).min(room), false)));
+    }
+
+    pub(in crate::views) fn border(&mut self, set: border::Set<'_>, style: Style) {
+        Block::bordered().border_set(set).border_style(style).render(self.area, self.buf);
+    }
+
+    /// Turns the upper corners of the panel that fills this part into joints.
+    pub(in crate::views) fn join_to_frame_above(&mut self) {
+        if self.area.is_empty() {
+            return;
+        }
+        for (x, joint) in [self.area.left(), self.area.right() - 1].into_iter().zip(self.skin.glyphs.joints) {
+            self.buf[(x, self.area.y)].set_symbol(joint);
+        }
+    }
+
+    /// Draws an empty panel in the middle, over what is there. Returns the part inside.
+    pub(in crate::views) fn popup(&mut self, title: &str, width: usize, height: usize) -> Canvas<'_> {
+        let (width, height) = (width.min(self.width()) as u16, height.min(self.height()) as u16);
+        let (x, y) = (self.area.x + (self.area.width - width) / 2, self.area.y + (self.area.height - height) / 2);
+        self.area = Rect { x, y, width, height };
+        self.drawn.hits.clear();
+        Clear.render(self.area, self.buf);
+        self.fill(self.skin.surface(Surface::Bar));
+        self.border(self.skin.glyphs.border, self.skin.shade(Tone::Focus, 100));
+        self.title(title);
+        self.part(self.area.inner(Margin::new(2, 1)))
+    }
+}

@@ -1,0 +1,116 @@
+//! A table: columns that give way to a narrow screen, and rows with a mark in front.
+
+use super::canvas::{Canvas, Line, Span};
+use crate::style::{
+    text::{fit, width},
+    theme::{Skin, Tone},
+};
+
+/// The cells before the first column, which hold the cursor and a mark.
+pub(in crate::views) const MARGIN: usize = 2;
+
+/// A column. Its `key` tells the view which cell belongs there.
+pub(in crate::views) struct Column<K> {
+    pub(in crate::views) key: K,
+    pub(in crate::views) title: String,
+    pub(in crate::views) width: usize,
+    pub(in crate::views) is_number: bool,
+    /// If not all columns fit, the one with the greatest weight is left out first. A column of weight 0 always stays.
+    pub(in crate::views) weight: u8,
+}
+
+pub(in crate::views) struct Table<K> {
+    pub(in crate::views) columns: Vec<Column<K>>,
+    pub(in crate::views) gap: usize,
+    room: usize,
+}
+
+impl<K> Table<K> {
+    /// Keeps the columns that fit into `room` cells, of which the last stays empty.
+    pub(in crate::views) fn new(columns: Vec<Column<K>>, gap: usize, room: usize) -> Table<K> {
+        let mut table = Table { columns, gap, room };
+        while table.width() > room {
+            let heaviest = (0..table.columns.len()).max_by_key(|at| table.columns[*at].weight);
+            let Some(heaviest) = heaviest.filter(|at| table.columns[*at].weight > 0) else { break };
+            table.columns.remove(heaviest);
+        }
+        table
+    }
+
+    fn width(&self) -> usize {
+        let cells: usize = self.columns.iter().map(|column| column.width).sum();
+        MARGIN + cells + self.gap * self.columns.len().saturating_sub(1) + 1
+    }
+
+    /// The cells that no column has yet.
+    pub(in crate::views) fn spare(&self) -> usize {
+        self.room.saturating_sub(self.width())
+    }
+
+    /// Widens a column up to this many cells, as far as there are spare ones.
+    pub(in crate::views) fn widen(&mut self, is_meant: impl Fn(&K) -> bool, cells: usize) {
+        let spare = self.spare();
+        if let Some(column) = self.columns.iter_mut().find(|column| is_meant(&column.key)) {
+            column.width += cells.saturating_sub(column.width).min(spare);
+        }
+    }
+
+    /// Returns each column with the cell at which it begins.
+    pub(in crate::views) fn places(&self) -> impl Iterator<Item = (usize, &Column<K>)> {
+        self.columns.iter().scan(MARGIN, |next, column| {
+            let start = *next;
+            *next += column.width + self.gap;
+            Some((start, column))
+        })
+    }
+
+    /// Writes the titles into the upper border of a panel, which saves a row. `canvas` is the panel without its sides. Titles that
+    /// would touch the panel's own title or its note are left out.
+    pub(in crate::views) fn draw_titles_in_border(&self, title: &str, note: &str, canvas: &mut Canvas<'_>) {
+        let free_from = MARGIN + width(title) + 2;
+        let free_until = canvas.width().saturating_sub(if note.is_empty() { 1 } else { width(note) + 4 });
+        for (start, column) in self.places().filter(|(_, column)| !column.title.is_empty()) {
+            let cells = width(&column.title);
+            let start = if column.is_number { (start + column.width).saturating_sub(cells) } else { start };
+            if start >= free_from && start + cells <= free_until {
+                canvas.text_at(start - 1, 0, Tone::Dim, &format!(" {} ", column.title));
+            }
+        }
+    }
+
+    /// Returns a row. A cell of one span is padded or cut to its column, and a cell of several must fill its column exactly.
+    pub(in crate::views) fn row(
+        &self,
+        margin: [Span<'static>; MARGIN],
+        cell: impl Fn(&Column<K>) -> Line<'static>,
+    ) -> Line<'static> {
+        let mut row = Line::from_iter(margin);
+        for column in &self.columns {
+            let mut cell = cell(column);
+            if let [only] = &mut cell.spans[..] {
+                only.content = fit(&only.content, column.width, column.is_number).into();
+            }
+            row.extend(cell.spans);
+            row.push_span(" ".repeat(self.gap));
+        }
+        row
+    }
+}
+
+/// Returns the cells before a row that can be selected and marked.
+pub(in crate::views) fn margin(skin: &Skin, is_selected: bool, is_marked: bool) -> [Span<'static>; MARGIN] {
+    [
+        skin.span(Tone::You, if is_selected { skin.glyphs.cursor } else { " " }),
+        skin.span(Tone::Focus, if is_marked { skin.glyphs.marked } else { " " }),
+    ]
+}
+
+/// Gives a row the background of a fault or a warning.
+pub(in crate::views) fn tint_row(canvas: &mut Canvas<'_>, row: usize, tone: Tone) {
+    let tint = match tone {
+        Tone::Bad => canvas.skin.tint(tone, 20),
+        Tone::Warn => canvas.skin.tint(tone, 11),
+        _ => return,
+    };
+    canvas.row(row).fill(tint);
+}

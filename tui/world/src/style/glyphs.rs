@@ -1,0 +1,169 @@
+//! The marks that the views draw with, in Unicode and in ASCII.
+
+use raftdeck_look::terminal;
+use ratatui::symbols::border;
+
+/// The marks. Those of [`UNICODE`] take one cell only in terminals that do not use East Asian widths.
+#[derive(Clone, Copy, Debug)]
+pub struct Glyphs {
+    pub leader: &'static str,
+    pub down: &'static str,
+    pub cut: &'static str,
+    pub live: &'static str,
+    pub waiting: &'static str,
+    pub cursor: &'static str,
+    pub marked: &'static str,
+    pub missing: &'static str,
+    pub good: &'static str,
+    pub bad: &'static str,
+    pub bar: &'static str,
+    /// A sender, and arrows with their shaft.
+    pub shaft: &'static str,
+    pub right: &'static str,
+    pub left: &'static str,
+    pub here: &'static str,
+    pub below: &'static str,
+    /// Leads to a remedy, or from a sender to a receiver.
+    pub leads_to: &'static str,
+    /// Whether the terminal has half blocks and Braille dots.
+    pub has_blocks: bool,
+    /// The pieces of a link, by the sides of the cell that they touch: 1 is right, 2 down, 4 left and 8 up.
+    pub link: [char; 16],
+    pub heavy_link: [char; 16],
+    pub broken_link: [char; 16],
+    /// One entry in the bar of a log.
+    pub committed: &'static str,
+    pub uncommitted: &'static str,
+    /// Stands for entries that are left out.
+    pub fold: &'static str,
+    /// The frames of a card in a theme without surfaces: any node, one that leads, and one that does not run.
+    pub card: border::Set<'static>,
+    pub card_leader: border::Set<'static>,
+    pub card_stopped: border::Set<'static>,
+    pub paused: &'static str,
+    pub rises: [&'static str; 8],
+    /// A filled cell of a gauge. It is thin, so that the gauges of neighbouring rows stay apart.
+    pub gauge: &'static str,
+    pub border: border::Set<'static>,
+    /// The upper corners of a frame directly below another.
+    pub joints: [&'static str; 2],
+    /// A conflicting entry.
+    pub cross: &'static str,
+}
+
+pub const UNICODE: Glyphs = Glyphs {
+    leader: "★",
+    down: "✗",
+    cut: "╳",
+    live: "●",
+    waiting: "○",
+    cursor: "▶",
+    marked: "■",
+    missing: "·",
+    good: "✓",
+    bad: "✗",
+    bar: "│",
+    shaft: "─",
+    right: "▶",
+    left: "◀",
+    here: "▲",
+    below: "▼",
+    leads_to: "→",
+    has_blocks: true,
+    link: [' ', '─', '│', '╭', '─', '─', '╮', '┬', '│', '╰', '│', '├', '╯', '┴', '┤', '┼'],
+    heavy_link: [' ', '━', '┃', '┏', '━', '━', '┓', '┳', '┃', '┗', '┃', '┣', '┛', '┻', '┫', '╋'],
+    broken_link: [' ', '╌', '╎', '╭', '╌', '╌', '╮', '┬', '╎', '╰', '╎', '├', '╯', '┴', '┤', '┼'],
+    committed: "■",
+    uncommitted: "□",
+    fold: "··",
+    card: border::ROUNDED,
+    card_leader: border::THICK,
+    card_stopped: border::Set {
+        vertical_left: "╎",
+        vertical_right: "╎",
+        horizontal_top: "╌",
+        horizontal_bottom: "╌",
+        ..border::ROUNDED
+    },
+    paused: "‖",
+    rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
+    gauge: "━",
+    border: border::ROUNDED,
+    joints: ["├", "┤"],
+    cross: "×",
+};
+
+pub const ASCII: Glyphs = Glyphs {
+    leader: "*",
+    down: "X",
+    cut: "#",
+    live: "*",
+    waiting: "o",
+    cursor: ">",
+    marked: "+",
+    missing: ".",
+    good: "ok",
+    bad: "NO",
+    bar: "|",
+    shaft: "-",
+    right: ">",
+    left: "<",
+    here: "^",
+    below: "v",
+    leads_to: "->",
+    has_blocks: false,
+    link: [' ', '-', '|', '+', '-', '-', '+', '+', '|', '+', '|', '+', '+', '+', '+', '+'],
+    heavy_link: [' ', '=', 'H', '+', '=', '=', '+', '+', 'H', '+', 'H', '+', '+', '+', '+', '+'],
+    broken_link: [' ', '.', ':', '+', '.', '.', '+', '+', ':', '+', ':', '+', '+', '+', '+', '+'],
+    committed: "#",
+    uncommitted: "o",
+    fold: "..",
+    card: ASCII_BORDER,
+    card_leader: border::Set { horizontal_top: "=", horizontal_bottom: "=", ..ASCII_BORDER },
+    card_stopped: border::Set {
+        vertical_left: ":",
+        vertical_right: ":",
+        horizontal_top: ".",
+        horizontal_bottom: ".",
+        ..ASCII_BORDER
+    },
+    paused: "||",
+    rises: [".", ".", ":", ":", "|", "|", "#", "#"],
+    gauge: "=",
+    joints: ["+", "+"],
+    cross: "X",
+    border: ASCII_BORDER,
+};
+
+const ASCII_BORDER: border::Set<'static> = border::Set {
+    top_left: "+",
+    top_right: "+",
+    bottom_left: "+",
+    bottom_right: "+",
+    vertical_left: "|",
+    vertical_right: "|",
+    horizontal_top: "-",
+    horizontal_bottom: "-",
+};
+
+impl Glyphs {
+    /// Explains marks, by their meanings. A mark means the same in all views.
+    pub fn legend(&self, meanings: &[&str]) -> String {
+        let marks = [
+            (self.leader, "leader"),
+            (self.cut, "cut"),
+            (self.down, "down"),
+            (self.missing, "missing"),
+            (self.missing, "no answer"),
+            ("!", "slow"),
+            ("?", "unknown"),
+        ];
+        let marks = meanings.iter().filter_map(|meaning| marks.iter().find(|(_, known)| known == meaning));
+        marks.map(|(mark, meaning)| format!("{mark} {meaning}")).collect::<Vec<_>>().join("   ")
+    }
+
+    /// Returns the ASCII marks if they are requested, or if the others take two cells or are missing in this locale.
+    pub fn choose(ascii: bool) -> Glyphs {
+        if ascii || terminal::needs_ascii() { ASCII } else { UNICODE }
+    }
+}

@@ -1,0 +1,113 @@
+//! When nodes were down, cut off or under another fault. The graph of the overview shows these times as bands.
+
+use std::collections::VecDeque;
+
+use raftdeck_shared::ids::NodeId;
+
+use super::{World, node::Node, timeline::Mark};
+
+const KEPT_MAX: usize = 100;
+
+/// A shorter trouble is taken for the beginning of the next one. A partition, for example, arrives link by link.
+const PRELUDE_MS: u64 = 1_500;
+
+/// More nodes are counted, and not named.
+const NAMES_MAX: usize = 2;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Cause {
+    Down(Vec<String>),
+    CutOff(Vec<String>),
+    Fault,
+}
+
+/// The times are unix times.
+#[derive(Clone, Debug)]
+pub struct Trouble {
+    cause: Cause,
+    pub from_ms: u64,
+    pub until_ms: Option<u64>,
+}
+
+/// Oldest first. Only the newest can still go on.
+#[derive(Clone, Debug, Default)]
+pub struct Troubles {
+    seen: VecDeque<Trouble>,
+    /// When this console began to watch.
+    since_ms: Option<u64>,
+}
+
+impl Trouble {
+    pub fn label(&self) -> String {
+        let (nodes, what) = match &self.cause {
+            Cause::Down(nodes) => (nodes, "down"),
+            Cause::CutOff(nodes) => (nodes, "cut off"),
+            Cause::Fault => return "fault".into(),
+        };
+        let who = if nodes.len() > NAMES_MAX { format!("{} nodes", nodes.len()) } else { nodes.join(" ") };
+        match (self.until_ms, nodes.len()) {
+            (None, _) => format!("{who} {what}"),
+            (Some(_), 1) => format!("{who} was {what}"),
+            (Some(_), _) => format!("{who} were {what}"),
+        }
+    }
+}
+
+impl World {
+    pub(super) fn track_troubles(&mut self) {
+        let now_ms = self.now.unix_ms;
+        let cause = self.trouble();
+        self.troubles.since_ms.get_or_insert(now_ms);
+        let seen = &mut self.troubles.seen;
+        let open = seen.back_mut().filter(|last| last.until_ms.is_none());
+        match (open, cause) {
+            (Some(open), Some(cause)) if open.cause == cause => {}
+            (Some(open), Some(cause)) if now_ms.saturating_sub(open.from_ms) < PRELUDE_MS => open.cause = cause,
+            (open, cause) => {
+                if let Some(open) = open {
+                    open.until_ms = Some(now_ms);
+                }
+                seen.extend(cause.map(|cause| Trouble { cause, from_ms: now_ms, until_ms: None }));
+            }
+        }
+        if seen.len() > KEPT_MAX {
+            seen.pop_front();
+        }
+    }
+
+    fn trouble(&self) -> Option<Cause> {
+        let is_up = |id: NodeId| self.health().is_up(id);
+        // A node that has never reported may not have been started yet.
+        let is_down =
+            |node: &&Node| node.failed && node.status.is_some() && !self.gone(node) && !node.id.is_some_and(is_up);
+        let down = Vec::from_iter(self.nodes.iter().filter(is_down).map(|node| node.name.clone()));
+        let mut cut_off = Vec::from_iter(self.seating.sides.iter().skip(1).flatten());
+        cut_off.sort_unstable();
+        if !cut_off.is_empty() {
+            Some(Cause::CutOff(cut_off.into_iter().map(|node| self.name(*node)).collect()))
+        } else if !down.is_empty() && self.refusal().is_none() {
+            Some(Cause::Down(down))
+        } else {
+            self.health().has_faults().then_some(Cause::Fault)
+        }
+    }
+
+    /// Returns the troubles that this console has seen, after the faults that the journals tell of from before.
+    pub fn troubles(&self) -> Vec<Trouble> {
+        let since_ms = self.troubles.since_ms.unwrap_or_default();
+        let mut all = Vec::new();
+        let mut began_ms = None;
+        for (at_ms, mark) in self.timeline.marks().take_while(|(at_ms, _)| *at_ms < since_ms) {
+            match (mark, began_ms) {
+                (Mark::Fault, _) => began_ms = Some(at_ms),
+                (Mark::Healed, Some(from_ms)) => {
+                    all.push(Trouble { cause: Cause::Fault, from_ms, until_ms: Some(at_ms) });
+                    began_ms = None;
+                }
+                _ => {}
+            }
+        }
+        all.extend(self.troubles.seen.iter().cloned());
+        all
+    }
+}
