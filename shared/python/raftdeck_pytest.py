@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def raftdeck_node() -> Iterator[TemporaryNode]:
-    """An empty cluster of one node, with `address`, `url` for Celery, `client` and `run(worker)`."""
+    """An empty cluster of one node, to which all clients talk. It has `address`, `url`, `client` and `run(worker)`."""
     from raftdeck.testing import TemporaryNode
 
     with TemporaryNode() as node:

@@ -23,7 +23,7 @@ from raftdeck.testing import TemporaryNode
 
 @pytest.fixture(scope="module")
 def node():
-    with TemporaryNode() as shared:
+    with TemporaryNode(redirect=False) as shared:
         yield shared
 
 

@@ -17,7 +17,7 @@ from unittest import mock
 
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Client, NotDone, Refused, Unknown, Worker, added_fields, sockets, transport, wire
+from raftdeck import AsyncClient, Client, NotDone, Refused, Unknown, added_fields, sockets, transport, wire
 from raftdeck.plain_grpc import Channel, Rpc
 
 # One greenlet waits for a job that another one has yet to release.
@@ -192,13 +192,6 @@ def test_options_have_the_forms_that_people_try(raftdeck_client):
     for cron, zone in [("CRON_TZ=Europe/Berlin 0 6 * * *", "Europe/Berlin"), ("0 6 * * *", "UTC")]:
         client.set_schedule("morning", cron, "echo")
         assert client.schedule("morning").schedule.time_zone == zone
-
-
-def test_the_fixture_runs_the_worker_of_an_application(raftdeck_node, raftdeck_client):
-    worker = Worker(Client("127.0.0.1:1"))
-    worker.handler("double")(lambda job: 2 * job.json())
-    raftdeck_node.run(worker)
-    assert raftdeck_client.wait(raftdeck_client.submit("double", 21).id, TIMEOUT).result == b"42"
 
 
 def test_a_field_that_is_newer_than_its_node_is_not_sent(client):

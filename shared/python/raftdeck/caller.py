@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode as Code
 from typing_extensions import Self
 
-from . import added_fields, credentials, groups, keys_pb2
+from . import added_fields, credentials, groups, keys_pb2, redirects
 from . import jobs_pb2 as wire
 from .errors import Error as Error
 from .errors import NotDone as NotDone
@@ -95,6 +95,8 @@ class Caller:
         self._sessions: PerProcess[dict[str | None, list[wire.SessionCall]]] = PerProcess(dict)
         self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
         self._in_group: dict[int, Any] = {}
+        self._is_of_group = False  # It was made by `in_group`.
+        self._is_pinned = False  # The start or the end of a test does not change its cluster.
 
     def __enter__(self) -> Self:
         return self
@@ -106,10 +108,13 @@ class Caller:
         """Closes the connections. A later call opens new ones."""
         if transport := self._transport.made():
             transport.close()
+        target = None if self._is_pinned else redirects.target_of(self._nodes.given)
+        if target and self._nodes in target.stand_ins:
+            target.stand_ins[self._nodes].close()
 
     def group_count(self, timeout: float = TIMEOUT) -> int:
         """Returns the number of Raft groups among which this client routes."""
-        return self._count or run(count_groups(self, timeout))
+        return run(count_groups(self, timeout))
 
     def in_group(self, group: int) -> Self:
         """Returns a client that sends all its calls to one Raft group, over the connections of this one.
@@ -120,12 +125,35 @@ class Caller:
             client = copy.copy(self)
             client._headers = [("raftdeck-group", str(group)) if group else ("raftdeck-forward", "1")]
             client._sessions, client._count, client._group = PerProcess(dict), 1, group
+            client._is_of_group = True
             self._in_group.setdefault(group, client)
         return cast(Self, self._in_group[group])
 
     def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
         return run(perform(self, request, timeout))
+
+    def _redirected(self) -> Self:
+        """Returns the client that carries out the calls of this one: itself, or in a test a client of the test node."""
+        target = None if self._is_pinned else redirects.target_of(self._nodes.given)
+        if target is None or target.is_named_by(self._nodes.given):
+            return self
+        if not target.address:
+            raise RuntimeError("the handler uses a client, but its test has no node; mock it, or use raftdeck_node")
+        if self._nodes not in target.stand_ins:
+            client = copy.copy(self)
+            Caller.__init__(client, target.address)
+            client._is_pinned = True
+            target.stand_ins.setdefault(self._nodes, client)
+        stand_in: Self = target.stand_ins[self._nodes]
+        return stand_in.in_group(self._group) if self._is_of_group else stand_in
+
+    def _for_leases(self) -> Self:
+        """Returns a client that stays with its present cluster, because a lease means nothing in another one."""
+        client = copy.copy(self._redirected())
+        client._is_pinned = True
+        client._in_group = {}
+        return client
 
     def _idle_sessions(self) -> list[wire.SessionCall]:
         """A session belongs to a user, and a new token may be that of another one."""
@@ -139,13 +167,14 @@ class Caller:
         if isinstance(request, BULK_REQUESTS) or wait_of(request):
             return await run_async(perform(self, request, timeout))
         deadline = time.monotonic() + timeout
-        turns = self._transport.get().of_loop().turns
+        caller = self._redirected()
+        turns = caller._transport.get().of_loop().turns
         try:
             await asyncio.wait_for(turns.acquire(), timeout if turns.locked() and timeout < math.inf else None)
         except asyncio.TimeoutError:
             raise NotDone(f"no time to ask a node: {OPERATIONS_MAX} earlier calls are still pending") from None
         try:
-            return await run_async(perform(self, request, time_left(deadline)))
+            return await run_async(perform(caller, request, time_left(deadline)))
         finally:
             turns.release()
 
@@ -284,6 +313,7 @@ def _turn_to_next(guess: Guess, address: str, attempted_at: float, failed: Faile
 
 def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:
     """Finds the group and the session of a request, and carries it out."""
+    caller = caller._redirected()
     deadline = time.monotonic() + timeout
     if isinstance(request, BULK_REQUESTS):
         request = copy.deepcopy(request)
@@ -318,6 +348,7 @@ def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_D
 
 
 def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[int]:
+    caller = caller._redirected()
     if not caller._count:
         try:
             reply = yield from caller._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout, give_up)

@@ -68,9 +68,9 @@ class Profile:
 
 class Engine:
     def __init__(self, client: Client, profile: Profile) -> None:
-        self._client = client
+        self._client = client._for_leases()
         self._profile = profile
-        self._count = client.group_count()
+        self._count = self._client.group_count()
         self._stopping = threading.Event()  # It claims no more jobs.
         self._closed = threading.Event()
         self._is_accepted = False  # by the cluster, at least once

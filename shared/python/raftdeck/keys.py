@@ -32,8 +32,9 @@ class Keys:
     def find_leader(self, timeout: float = TIMEOUT) -> Steps[None]:
         """Learns the other nodes, and saves later calls the step through a follower."""
         with suppress(Refused):
-            yield from perform(self._caller, WHO_LEADS, timeout)
-            nodes = self._caller._nodes
+            caller = self._caller._redirected()
+            yield from perform(caller, WHO_LEADS, timeout)
+            nodes = caller._nodes
             nodes.guess(1, is_any_node=True).confirm(nodes.guess(1).address)
 
     def grant(self, lease: int, ttl: int) -> Steps[None]:

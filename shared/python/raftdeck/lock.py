@@ -42,7 +42,7 @@ class Lock:
                 raise ValueError(f"expected a whole number from 1 as the {what} of a lock, got {value!r}")
         self.name = name
         self.token = 0  # fencing token: greater for each later holder
-        self._keys = keys.Keys(caller)
+        self._caller = caller
         self._ttl, self._limit, self._timeout = ttl, limit, timeout
         self._lease = self._pid = 0
         self._valid_until = math.inf
@@ -82,6 +82,7 @@ class Lock:
     def _acquire(self) -> Steps[None]:
         if self._lease:
             raise RuntimeError("this lock was used before; expected a new one from `lock`")
+        self._keys = keys.Keys(self._caller._for_leases())
         self._lease, self._pid = 1 + secrets.randbelow(2**63 - 1), os.getpid()
         try:
             yield from self._wait_for_turn()

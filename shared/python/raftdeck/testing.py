@@ -1,5 +1,6 @@
-"""A temporary node for tests. `raftdeck_pytest` makes fixtures of it."""
+"""Runs an application's handlers in tests: on a temporary node, or directly. `raftdeck_pytest` has the fixtures."""
 
+import inspect
 import os
 import shutil
 import socket
@@ -7,16 +8,24 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime
 from pathlib import Path
+from typing import Any, TypeVar, cast
 
 from typing_extensions import Self
 
+from . import jobs_pb2 as wire
+from . import redirects
 from .client import Client
 from .errors import NotDone
+from .job import Job
+from .values import Value, time_ms, to_bytes
 from .worker import Worker
+
+T = TypeVar("T")
 
 PROGRAM = "raftdeck-node"
 
@@ -38,13 +47,18 @@ peer = "127.0.0.1:{peer}"
 
 
 class TemporaryNode:
-    """For `with`: a cluster of one node, whose data is deleted at the end. `settings` is TOML for its cluster file."""
+    """For `with`: a cluster of one node, whose data is deleted at the end. `settings` is TOML for its cluster file.
+
+    Inside the block, all clients of this process and its children talk to this node, unless they name another
+    temporary node. With `redirect=False`, they keep their own addresses.
+    """
 
     address: str
     client: Client
 
-    def __init__(self, settings: str = "") -> None:
+    def __init__(self, settings: str = "", *, redirect: bool = True) -> None:
         self._settings = settings
+        self._redirect = redirect
         self._cleanup = ExitStack()
 
     @property
@@ -67,7 +81,7 @@ class TemporaryNode:
         self._cleanup.close()
 
     def run(self, worker: Worker) -> None:
-        """Runs the handlers of a worker on this node until its end, whichever cluster the worker's client names."""
+        """Runs the handlers of a worker on this node until the node ends."""
         self._cleanup.enter_context(_running(worker._copy_for(self.client, GRACE), self.client))
 
     def _start(self, program: str, folder: Path, cleanup: ExitStack) -> bool:
@@ -84,12 +98,54 @@ class TemporaryNode:
         cleanup.callback(node.wait)
         cleanup.callback(node.kill)
         self.address = f"127.0.0.1:{api}"
+        cleanup.enter_context(redirects.active(redirects.Target(self.address, self._redirect)))
         self.client = cleanup.enter_context(Client(self.address))
         deadline = time.monotonic() + TIMEOUT
         while node.poll() is None and time.monotonic() < deadline:
             with suppress(NotDone):
                 return bool(self.client.group_count(1.0))
         return False
+
+
+def call_handler(
+    handler: Callable[[Job], T],
+    payload: Value = b"",
+    *,
+    id: int = 1,
+    queue: str = "default",
+    attempt: int = 1,
+    steps: Mapping[str, Value] | None = None,
+    parents: Iterable[Value] = (),
+    scheduled_at: datetime | None = None,
+) -> T:
+    """Calls a handler without a node, and returns or raises what it does. Await the call of an async handler.
+
+    `steps` are the results that earlier attempts have recorded, and `parents` are the results of the job's parents.
+    If the handler uses a client while no temporary node is active, that call raises `RuntimeError`.
+    """
+    claimed = wire.ClaimedJob(id=id, token=attempt, attempt=attempt, queue=queue, payload=to_bytes(payload))
+    for name, value in (steps or {}).items():
+        claimed.steps.add(name=name, value=to_bytes(value))
+    for number, value in enumerate(parents, start=id + 1):
+        claimed.parents.add(id=number, state=wire.JOB_STATE_COMPLETED, result=to_bytes(value))
+    if scheduled_at is not None:
+        claimed.scheduled_at_ms = time_ms("scheduled_at", scheduled_at)
+    target = redirects.target_of([]) or redirects.Target(address="")
+
+    async def finish(awaitable: Awaitable[Any]) -> Any:
+        with redirects.for_handler(target):
+            return await awaitable
+
+    with redirects.for_handler(target):
+        result = handler(Job(_NoCluster("unused:1"), claimed))
+    return cast(T, finish(result)) if inspect.isawaitable(result) else result
+
+
+class _NoCluster(Client):
+    """Drops the reports of a job that exists only in a test."""
+
+    def call(self, *_: object, **__: object) -> None:
+        return None
 
 
 @contextmanager

@@ -17,6 +17,7 @@ from typing import TypeVar
 from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
+from . import redirects
 from .client import Client
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
 from .errors import Error, Refused
@@ -109,6 +110,8 @@ class Worker:
         """
         if self._stopping.is_set():
             raise RuntimeError("this worker has stopped; expected a new one")
+        self._test_node = redirects.target_of(self._client._nodes.given)
+        self._client = self._client._for_leases()
         with on_signals(self._on_signal):
             if not self._wait_for_cluster():
                 return
@@ -208,7 +211,8 @@ class Worker:
         lease.on_stop = lambda: job._interrupt(lease.stop_reason)
         outcome = Outcome(End.FAIL, error="the error of the handler cannot be shown as text")
         try:
-            outcome = RELEASED if lease.stop_reason else job._run(handler)
+            with redirects.for_handler(self._test_node):
+                outcome = RELEASED if lease.stop_reason else job._run(handler)
         finally:
             self._engine.settle(lease, outcome)
             with self._changed:

@@ -1,0 +1,73 @@
+"""Keeps tests away from real clusters: while a test node is active, every client talks to that node.
+
+A client that names a test node keeps talking to it. Child processes learn of the nodes from their environment.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any
+from weakref import WeakKeyDictionary
+
+# The addresses of the active test nodes, separated by commas. Clients are redirected to the last one.
+VARIABLE = "RAFTDECK_TEST_NODES"
+
+
+@dataclass(eq=False)
+class Target:
+    """A test node. If it has no address, the test runs without a node and every call is an error."""
+
+    address: str
+    redirects: bool = True
+    # The clients that talk to this node in place of the application's clients.
+    stand_ins: WeakKeyDictionary[object, Any] = field(default_factory=WeakKeyDictionary)
+
+    def is_named_by(self, addresses: list[str]) -> bool:
+        return addresses == [self.address]
+
+
+_active = [Target(address) for address in os.environ.get(VARIABLE, "").split(",") if address]
+_of_handler: ContextVar[Target | None] = ContextVar("raftdeck_test_node", default=None)
+
+
+def target_of(addresses: list[str]) -> Target | None:
+    """Returns the test node for a client with these addresses, or `None` outside a test."""
+    target = None
+    for node in tuple(_active):
+        if node.is_named_by(addresses):
+            return node
+        if node.redirects:
+            target = node
+    return _of_handler.get() or target
+
+
+@contextmanager
+def active(target: Target) -> Iterator[None]:
+    _active.append(target)
+    _export()
+    try:
+        yield
+    finally:
+        _active.remove(target)
+        _export()
+        for client in list(target.stand_ins.values()):
+            client.close()
+
+
+@contextmanager
+def for_handler(target: Target | None) -> Iterator[None]:
+    """Binds the current thread or task to a node, so that a handler that outlives its test stays redirected."""
+    token = _of_handler.set(target if target and target.redirects else None)
+    try:
+        yield
+    finally:
+        _of_handler.reset(token)
+
+
+def _export() -> None:
+    if any(node.redirects for node in _active):
+        os.environ[VARIABLE] = ",".join(node.address for node in sorted(_active, key=lambda node: node.redirects))
+    else:
+        os.environ.pop(VARIABLE, None)
