@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
@@ -16,6 +17,7 @@ from unittest.mock import Mock
 import pytest
 from local_cluster import TIMEOUT, until
 from raftdeck import AsyncClient, Client, Job, NotDone, Refused, Unknown, Worker, keeper, wire
+from raftdeck.leases import RELEASED, Lease, Phase
 from test_worker import events
 
 FORKS = """
@@ -211,6 +213,38 @@ def test_a_second_signal_ends_the_grace(client, name, spawn):
     worker.send_signal(signal.SIGINT)
     assert worker.wait(TIMEOUT) == 0
     assert client.get(job).state == wire.JOB_STATE_AVAILABLE
+
+
+def test_a_stop_fails_only_the_started_jobs_that_have_one_attempt(client, name, cleanup, caplog):
+    started, proceed = set(), threading.Event()
+    cleanup.callback(proceed.set)
+    worker = Worker(client, name, grace=0)
+
+    @worker.handler(name)
+    def handler(job):
+        started.add(job.id)
+        return proceed.wait(TIMEOUT) if job.payload == b"ignores the stop" else job.sleep(TIMEOUT)
+
+    running = cleanup.enter_context(ThreadPoolExecutor()).submit(worker.run)
+    cleanup.callback(worker.stop)
+    options = {"queue": name, "allow_unknown_handler": True}
+    once = client.submit_bulk(name, ["ignores the stop", "stops"], max_attempts=1, **options)
+    twice = client.submit(name, max_attempts=2, **options)
+    until(lambda: len(started) == 3)
+    worker.stop()
+    running.result(TIMEOUT)
+    reason = "interrupted because the worker stopped; not started again because max_attempts is 1"
+    for job in (client.get(submitted.id) for submitted in once):
+        assert (job.state, job.error) == (wire.JOB_STATE_DISCARDED, reason)
+        assert f"job {job.id} failed: {reason}" in caplog.messages
+    assert events(client.get(twice.id))[-1] == "released"
+
+
+def test_a_job_with_one_attempt_is_released_if_it_has_not_started():
+    lease = Lease(wire.ClaimedJob(id=1, max_attempts=1), 1)
+    assert not lease.would_start_twice_after(RELEASED)
+    lease.phase = Phase.STARTED
+    assert lease.would_start_twice_after(RELEASED)
 
 
 def test_an_async_handler_runs_and_is_cancelled(client, name, start, run_job):

@@ -4,6 +4,7 @@ Each Raft group has a thread for each of these, so that a slow call or a group w
 
 Invariants:
 - a job is completed only with the outcome that its holder has given;
+- a job with `max_attempts=1` that has started is not released, unless its handler snoozes it;
 - a lease is renewed until the cluster has recorded its outcome, or has refused it;
 - `start`, `free_slot` and `settle` never wait for the cluster.
 """
@@ -26,7 +27,7 @@ from .client import Client
 from .errors import Error, Refused
 from .isolation import Isolation
 from .keeper import IfStuck, Keeper
-from .leases import LEASES_MAX, RELEASED, Lease, Outcome, Phase, logged, logger
+from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome, Phase, logged, logger
 from .steps import time_left
 
 # All times are in seconds.
@@ -143,6 +144,11 @@ class Engine:
         """Only the first outcome of a lease counts."""
         with self._lock:
             if lease.phase < Phase.ENDED:
+                if lease.would_start_twice_after(outcome):
+                    cause = lease.stop_reason or "its handler gave up"
+                    error = f"interrupted because {cause}; not started again because max_attempts is 1"
+                    logger.warning("job %d failed: %s", lease.job.id, error)
+                    outcome = Outcome(End.FAIL, error=error)
                 self._advance([lease], lease.phase_after(outcome))
                 lease.on_stop = None
                 self._wake_recorder(lease.group)
@@ -179,7 +185,7 @@ class Engine:
                 lease.is_lost = True
                 cut_short.append(lease)
             elif lease.phase < Phase.ENDED:
-                lease.stop("the worker stops")
+                lease.stop("the worker stopped")
                 self.settle(lease, self._profile.interrupted if lease.phase == Phase.STARTED else RELEASED)
         self.flush()
         with self._lock:

@@ -98,6 +98,12 @@ class Lease:
     def may_start(self) -> bool:
         return self.phase < Phase.ENDED and not self.stop_reason and time.monotonic() < self.valid_until
 
+    def would_start_twice_after(self, outcome: Outcome) -> bool:
+        """Whether this outcome would put a started job with a single attempt back into its queue, unasked."""
+        is_interrupted = outcome.end == End.RELEASE and outcome.delay_ms is None  # A snooze has a delay.
+        returns_to_queue = is_interrupted and not (self.is_cancelled or self.is_lost)
+        return returns_to_queue and self.phase != Phase.RESERVED and self.job.max_attempts == 1
+
     def phase_after(self, outcome: Outcome) -> Phase:
         if outcome == DONE:
             return Phase.COMPLETED

@@ -205,6 +205,8 @@ class Worker:
                     held.enter_context(self._capacities[label])
                     job.check()
                 self._engine.start(lease)
+                if lease.stop_reason:  # The engine may have released the job just before its start.
+                    raise Interrupted(lease.stop_reason)
                 result = self._handlers[lease.job.handler](job)
                 return job._await(result, self._event_loop()) if inspect.isawaitable(result) else result
 
