@@ -283,6 +283,22 @@ def test_a_step_is_reported_until_the_outage_ends_or_the_worker_stops():
         job.step("mail", job._worker_stopped.set)
 
 
+def test_a_client_takes_a_timeout_that_its_worker_ignores(cluster, client, name, cleanup):
+    hasty = AsyncClient(cluster.addresses(), timeout=1e-9)
+    for call in (lambda: hasty.client.submit("echo"), lambda: asyncio.run(hasty.get(1)), hasty.client.group_count):
+        with pytest.raises(NotDone, match="no time to ask a node"):
+            call()
+    worker = Worker(hasty.client, name)
+    worker.handler(name)(lambda job: job.step("only", lambda: "done"))
+    cleanup.callback(cleanup.enter_context(ThreadPoolExecutor()).submit(worker.run).result, TIMEOUT)
+    cleanup.callback(worker.stop)
+    job = client.wait(client.submit(name, allow_unknown_handler=True).id, TIMEOUT)
+    assert job.result == hasty.client.get(job.id, TIMEOUT).result == b"done"
+    for wrong in (0, float("nan"), "5"):
+        with pytest.raises(ValueError, match=f"expected a timeout of more than 0 seconds, got {wrong!r}"):
+            Client("localhost:7101", timeout=wrong)
+
+
 def test_a_url_is_no_address():
     with pytest.raises(ValueError, match="expected an address as HOST:PORT, got 'http://localhost:7101'"):
         Client("http://localhost:7101")

@@ -42,8 +42,9 @@ class AsyncClient:
         key: str | Path | None = None,
         token: str | None = None,
         token_file: str | Path | None = None,
+        timeout: float = TIMEOUT,
     ) -> None:
-        self.client = Client(addresses, ca=ca, cert=cert, key=key, token=token, token_file=token_file)
+        self.client = Client(addresses, ca=ca, cert=cert, key=key, token=token, token_file=token_file, timeout=timeout)
         self.lock = self.client.lock  # for `async with`
 
     async def __aenter__(self) -> Self:
@@ -57,7 +58,7 @@ class AsyncClient:
         self.client.close()
         await asyncio.sleep(0)
 
-    async def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
+    async def call(self, request: Message, timeout: float | None = None) -> Any:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
         return await self.client._call_async(request, timeout)
 

@@ -72,7 +72,10 @@ class Caller:
         key: str | Path | None = None,
         token: str | None = None,
         token_file: str | Path | None = None,
+        timeout: float = TIMEOUT,
     ) -> None:
+        if not (isinstance(timeout, int | float) and timeout > 0):
+            raise ValueError(f"expected a timeout of more than 0 seconds, got {timeout!r}")
         addresses = split(addresses) if isinstance(addresses, str) else list(addresses)
         if not addresses:
             raise ValueError("expected the address of at least one node")
@@ -89,6 +92,7 @@ class Caller:
         self._certificates = certificates = credentials.Certificates(files) if ca else None
         self._token = secret = credentials.Token(token, token_file)
         self._transport = PerProcess(lambda: Transport(certificates.context() if certificates else None, secret))
+        self._timeout = timeout  # of a call that has none of its own
         self._group = 1  # of the calls on a stream; 0 if they name none
         self._headers = [("raftdeck-routes", "1")]
         self._nodes = Nodes(addresses)
@@ -112,9 +116,9 @@ class Caller:
         if target and self._nodes in target.stand_ins:
             target.stand_ins[self._nodes].close()
 
-    def group_count(self, timeout: float = TIMEOUT) -> int:
+    def group_count(self, timeout: float | None = None) -> int:
         """Returns the number of Raft groups among which this client routes."""
-        return run(count_groups(self, timeout))
+        return run(count_groups(self, self._timeout if timeout is None else timeout))
 
     def in_group(self, group: int) -> Self:
         """Returns a client that sends all its calls to one Raft group, over the connections of this one.
@@ -129,9 +133,9 @@ class Caller:
             self._in_group.setdefault(group, client)
         return cast(Self, self._in_group[group])
 
-    def call(self, request: Message, timeout: float = TIMEOUT) -> Any:
+    def call(self, request: Message, timeout: float | None = None) -> Any:
         """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
-        return run(perform(self, request, timeout))
+        return run(perform(self, request, self._timeout if timeout is None else timeout))
 
     def _redirected(self) -> Self:
         """Returns the client that carries out the calls of this one: itself, or in a test a client of the test node."""
@@ -142,17 +146,21 @@ class Caller:
             raise RuntimeError("the handler uses a client, but its test has no node; mock it, or use raftdeck_node")
         if self._nodes not in target.stand_ins:
             client = copy.copy(self)
-            Caller.__init__(client, target.address)
+            Caller.__init__(client, target.address, timeout=self._timeout)
             client._is_pinned = True
             target.stand_ins.setdefault(self._nodes, client)
         stand_in: Self = target.stand_ins[self._nodes]
         return stand_in.in_group(self._group) if self._is_of_group else stand_in
 
     def _for_leases(self) -> Self:
-        """Returns a client that stays with its present cluster, because a lease means nothing in another one."""
+        """Returns a client that stays with its present cluster, because a lease means nothing in another one.
+
+        It has the default timeout. A short one that suits web requests would cut off claims and outcomes.
+        """
         client = copy.copy(self._redirected())
         client._is_pinned = True
         client._in_group = {}
+        client._timeout = TIMEOUT
         return client
 
     def _idle_sessions(self) -> list[wire.SessionCall]:
@@ -163,7 +171,8 @@ class Caller:
             sessions.clear()
         return sessions.setdefault(token, [])
 
-    async def _call_async(self, request: Message, timeout: float) -> Any:
+    async def _call_async(self, request: Message, timeout: float | None) -> Any:
+        timeout = self._timeout if timeout is None else timeout
         if isinstance(request, BULK_REQUESTS) or wait_of(request):
             return await run_async(perform(self, request, timeout))
         deadline = time.monotonic() + timeout
@@ -178,7 +187,7 @@ class Caller:
         finally:
             turns.release()
 
-    def _ask(self, request: Message, timeout: float = TIMEOUT) -> Step:
+    def _ask(self, request: Message, timeout: float | None = None) -> Step:
         return Step(self.call, self._call_async, (request, timeout))
 
     def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float, give_up: GiveUp) -> Steps[Any]:
@@ -244,7 +253,7 @@ class Caller:
                 raise Refused(code, text)
             if is_bulk and maybe_done:
                 raise Unknown(f"the outcome is unknown; the node at {address}: {text}")
-            if is_bulk and elapsed > TIMEOUT:
+            if is_bulk and elapsed > self._timeout:
                 break
             if elapsed >= give_up.if_unreachable and unreachable >= set(self._nodes.addresses()):
                 break

@@ -54,7 +54,8 @@ class Client(Caller):
     """Submits and manages jobs. Threads may share a client, and so may the children of `fork()`.
 
     `addresses` are the api addresses of some nodes: a list, or `"HOST:PORT,HOST:PORT"`. A cluster with TLS needs the
-    file `ca`, and either the files `cert` and `key` or a `token`, which may be in a `token_file`.
+    file `ca`, and either the files `cert` and `key` or a `token`, which may be in a `token_file`. A call gives up
+    after `timeout` seconds.
     """
 
     @blocking
@@ -84,7 +85,7 @@ class Client(Caller):
         return list(reply.jobs)
 
     @blocking
-    def get(self, job_id: int, timeout: float = TIMEOUT) -> Steps[wire.Job]:
+    def get(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
         """Reads a job with its result and its history."""
         reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
         return reply.job

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from . import credentials, leases, sockets
 from . import jobs_pb2 as wire
-from .client import Client
+from .client import TIMEOUT, Client
 from .errors import Error
 from .leases import Lease, Phase
 
@@ -142,7 +142,7 @@ def main() -> None:
     with open(0, "rb", buffering=0, closefd=False) as pipe:
         settings = json.loads(pipe.readline())
     with credentials.as_files(settings["pems"]) as files:
-        client = Client(settings["addresses"], token=settings["token"], **files)
+        client = Client(settings["addresses"], token=settings["token"], timeout=TIMEOUT, **files)
     client._token.file = settings["token_file"]
     journal = Journal(settings["groups"])
     _stand_by(client, journal, settings["worker"], settings["lease"], IfStuck(*settings["if_stuck"]))

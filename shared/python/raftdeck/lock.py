@@ -82,7 +82,7 @@ class Lock:
     def _acquire(self) -> Steps[None]:
         if self._lease:
             raise RuntimeError("this lock was used before; expected a new one from `lock`")
-        self._keys = keys.Keys(self._caller._for_leases())
+        self._keys = keys.Keys(self._caller._for_leases(), self._caller._timeout)
         self._lease, self._pid = 1 + secrets.randbelow(2**63 - 1), os.getpid()
         try:
             yield from self._wait_for_turn()
