@@ -334,6 +334,23 @@ def test_the_command_replaces_a_process_whose_handler_does_not_stop(cluster, cli
         os.kill(pid, 0)
 
 
+@pytest.mark.parametrize(
+    ("program", "message"),
+    [
+        ("import a_missing_dependency", 'app.py", line 1'),
+        ("import threading, time; threading.Thread(target=time.sleep, args=[600]).start(); int('')", 'app.py", line 1'),
+        ("import sys; sys.exit('no DATABASE_URL')", "SystemExit: no DATABASE_URL"),
+        ("import os; os._exit(1)", "ended with 1 while it loaded app:worker"),
+    ],
+)
+def test_the_command_exits_if_it_cannot_load_the_application(tmp_path, program, message):
+    Path(tmp_path, "app.py").write_text(program)
+    command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ended.returncode == 2
+    assert message in ended.stderr
+
+
 def test_the_command_replaces_a_process_that_a_handler_ends_with_code_2(cluster, client, name, cleanup, tmp_path):
     Path(tmp_path, "app.py").write_text(
         "import os, raftdeck\n"

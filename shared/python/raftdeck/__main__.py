@@ -9,11 +9,13 @@ import importlib
 import logging
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
 import time
 from contextlib import suppress
+from typing import NoReturn
 
 from .client import Error
 from .forks import on_signals
@@ -29,6 +31,30 @@ MISTAKE = 2
 # A process tells that to the supervisor with a rarer code: native code in a handler may also exit with 2.
 MISTAKE_OF_PROCESS = 78  # EX_CONFIG
 
+# A process that these signals end is replaced even while it loads, because they come from outside.
+KILLED = (-signal.SIGTERM, -signal.SIGKILL)
+
+
+class WrongPath(Exception):
+    """`MODULE:NAME` does not name a worker."""
+
+
+class Process(subprocess.Popen[bytes]):
+    """One process of the worker. Its standard input is a socket, on which it reports that it has loaded."""
+
+    def __init__(self, path: str, number: int) -> None:
+        self.channel, other_end = socket.socketpair()
+        self.channel.setblocking(False)
+        command = [sys.executable, "-m", "raftdeck", "worker", path, "--number", str(number)]
+        with other_end:
+            # In a session of its own, it gets each signal once.
+            super().__init__(command, stdin=other_end.fileno(), start_new_session=True)
+
+    def has_loaded(self) -> bool:
+        with suppress(BlockingIOError):
+            return bool(self.channel.recv(1, socket.MSG_PEEK))
+        return False
+
 
 def load(path: str) -> Worker:
     module, _, name = path.partition(":")
@@ -37,10 +63,17 @@ def load(path: str) -> Worker:
     except ModuleNotFoundError as error:
         if error.name != module:
             raise
-        raise ValueError(f"there is no module {module}; expected MODULE:NAME, such as app:worker") from None
+        raise WrongPath(f"there is no module {module}; expected MODULE:NAME, such as app:worker") from None
     if not isinstance(worker, Worker):
-        raise ValueError(f"{module} has no Worker named {name or 'worker'}")
+        raise WrongPath(f"{module} has no Worker named {name or 'worker'}")
     return worker
+
+
+def exit_now(code: int) -> NoReturn:
+    """An ordinary exit would wait for the application's threads."""
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(code)
 
 
 def work(path: str, number: int) -> None:
@@ -49,12 +82,22 @@ def work(path: str, number: int) -> None:
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     try:
         worker = load(path)
+    except WrongPath as error:
+        print(f"error: {error}", file=sys.stderr)
+        exit_now(MISTAKE_OF_PROCESS)
+    except BaseException as error:
+        sys.excepthook(type(error), error, error.__traceback__)
+        exit_now(MISTAKE_OF_PROCESS)
+    with suppress(OSError):  # The supervisor may have ended.
+        os.write(supervisor, b".")
+    try:
         worker.name += f"-{number}"
         worker._stops_if_stuck = True
         logging.basicConfig(format=f"%(asctime)s {worker.name} %(levelname)s %(message)s")
 
         def stop_with_supervisor() -> None:
-            os.read(supervisor, 1)
+            with suppress(ConnectionResetError):
+                os.read(supervisor, 1)
             worker.stop()
 
         threading.Thread(target=stop_with_supervisor, daemon=True).start()
@@ -62,48 +105,46 @@ def work(path: str, number: int) -> None:
     except (ValueError, Error) as error:
         print(f"error: {error}", file=sys.stderr)
         sys.exit(MISTAKE_OF_PROCESS)
-    except SystemExit as end:  # For example, the module has refused its arguments.
-        sys.exit(MISTAKE_OF_PROCESS if end.code == MISTAKE else end.code)
-    if worker._jobs():  # An ordinary end would wait for the thread pools of their handlers.
-        sys.stdout.flush()
-        os._exit(0)
+    if worker._jobs():
+        exit_now(0)
 
 
-def reap(process: subprocess.Popen[bytes]) -> None:
+def reap(process: Process) -> None:
     """Waits for a process, and ends what its handlers have left running."""
+    process.channel.close()
     process.wait()
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
 
 
 def supervise(path: str, count: int) -> int:
-    def start(number: int) -> subprocess.Popen[bytes]:
-        # In sessions of their own, they get each signal once.
-        command = [sys.executable, "-m", "raftdeck", "worker", path, "--number", str(number)]
-        return subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
-
     def stop() -> None:
         stops.append(0)
         for process in processes:
             process.send_signal(signal.SIGTERM)
 
     stops: list[int] = []
-    processes: list[subprocess.Popen[bytes]] = []
+    processes: list[Process] = []
     with on_signals(stop):
-        processes += [start(place + 1) for place in range(count)]
+        processes += [Process(path, place + 1) for place in range(count)]
         while not stops:
             time.sleep(LOOK_EVERY)
             for place, process in enumerate(processes):
-                if process.poll() == MISTAKE_OF_PROCESS and not stops:
+                code = process.poll()
+                if code is None or stops:
+                    continue
+                if code == MISTAKE_OF_PROCESS:
                     stops.append(MISTAKE)
-                elif process.returncode is not None and not stops:
-                    logger.warning("process %d has ended with %d; it is started again", place + 1, process.returncode)
+                elif code not in KILLED and not process.has_loaded():  # For example, native code has crashed.
+                    print(f"error: process {place + 1} ended with {code} while it loaded {path}", file=sys.stderr)
+                    stops.append(MISTAKE)
+                else:
+                    logger.warning("process %d has ended with %d; it is started again", place + 1, code)
                     reap(process)
                     time.sleep(RESTART_AFTER)
-                    processes[place] = start(place + 1)
+                    processes[place] = Process(path, place + 1)
         for process in processes:
-            assert process.stdin
-            process.stdin.close()  # also for one that has started after the signal
+            process.channel.close()  # also for one that has started after the signal
         for process in processes:
             reap(process)
     return stops[0]
