@@ -8,7 +8,7 @@ import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from datetime import datetime, timezone
 from typing import Any
 
@@ -168,17 +168,29 @@ class Job:
         if self._task:
             self._task.cancel()
 
-    def _await(self, result: Awaitable[Value], loop: asyncio.AbstractEventLoop) -> Value:
-        """Runs an async handler to its end. If it is to stop, it is cancelled."""
+    def _await(
+        self, result: Awaitable[Value], loop: asyncio.AbstractEventLoop, scope: AbstractAsyncContextManager[None]
+    ) -> Value:
+        """Runs an async handler to its end, inside `scope`. A stop cancels the handler, but not the scope's exit."""
         ended: Future[Value] = Future()
         stop = self._task = Future()
 
         async def run() -> None:
             task = asyncio.current_task()
-            assert task
-            stop.add_done_callback(lambda _: loop.call_soon_threadsafe(task.cancel))
+            has_returned = False
+
+            def cancel() -> None:
+                if task and not has_returned:
+                    task.cancel()
+
             try:
-                ended.set_result(await result)
+                async with scope:
+                    stop.add_done_callback(lambda _: loop.call_soon_threadsafe(cancel))
+                    try:
+                        value = await result
+                    finally:
+                        has_returned = True
+                ended.set_result(value)
             except BaseException as error:  # In the loop, `SystemExit` would end all handlers.
                 ended.set_exception(error)
 

@@ -10,14 +10,14 @@ import os
 import queue
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from contextlib import ExitStack, closing, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import TypeVar
 
 from grpc import StatusCode as Code
 
+from . import django_db, redirects
 from . import jobs_pb2 as wire
-from . import redirects
 from .client import Client
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
 from .errors import Error, Refused
@@ -43,6 +43,7 @@ logger = logging.getLogger("raftdeck")
 
 Handler = Callable[[Job], Value | Awaitable[Value]]
 H = TypeVar("H", bound=Handler)
+C = TypeVar("C", bound=Callable[[], object])
 
 
 class Worker:
@@ -79,6 +80,7 @@ class Worker:
         self._isolate = isolate
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
         self._handlers: dict[str, Handler] = {}
+        self._cleanups: list[Callable[[], object]] = []
         self._running: set[Job] = set()
         self._changed = threading.Condition()  # guards `_running`
         self._capacities = {label.name: threading.Semaphore(label.capacity) for label in self._labels if label.capacity}
@@ -102,6 +104,16 @@ class Worker:
             return function
 
         return add
+
+    def after_job(self, cleanup: C) -> C:
+        """Registers a function, plain or async, to call without arguments whenever a handler has ended.
+
+        It runs in the thread of a plain handler, and in the task of an async one. An error in it is only logged.
+        """
+        if not callable(cleanup):
+            raise TypeError(f"expected a function for after_job, got {type(cleanup).__name__}")
+        self._cleanups.append(cleanup)
+        return cleanup
 
     def run(self) -> None:
         """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT. A second signal ends the grace.
@@ -143,6 +155,7 @@ class Worker:
             isolate=self._isolate,
         )
         copy._handlers = self._handlers
+        copy._cleanups = self._cleanups
         return copy
 
     def _on_signal(self) -> None:
@@ -204,11 +217,12 @@ class Worker:
                 for label in sorted(self._capacities.keys() & lease.job.needs) if self._count > 1 else []:
                     held.enter_context(self._capacities[label])
                     job.check()
+                django_db.check_pools()
+                held.callback(django_db.close_connections)
                 self._engine.start(lease)
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)
-                result = self._handlers[lease.job.handler](job)
-                return job._await(result, self._event_loop()) if inspect.isawaitable(result) else result
+                return self._call(self._handlers[lease.job.handler], job)
 
         lease.on_stop = lambda: job._interrupt(lease.stop_reason)
         outcome = Outcome(End.FAIL, error="the error of the handler cannot be shown as text")
@@ -221,10 +235,42 @@ class Worker:
                 self._running.remove(job)
                 self._changed.notify_all()
 
+    def _call(self, handler: Handler, job: Job) -> Value:
+        """Runs a handler, and then the clean-ups."""
+        result = None
+        try:
+            result = handler(job)
+        finally:
+            if not inspect.isawaitable(result):
+                self._clean_up(job)
+        if inspect.isawaitable(result):
+            return job._await(result, self._event_loop(), self._async_scope(job))
+        return result
+
+    def _clean_up(self, job: Job) -> None:
+        for cleanup in self._cleanups:
+            with _logged_cleanup(job):
+                pending = cleanup()
+                if inspect.isawaitable(pending):
+                    asyncio.run_coroutine_threadsafe(_awaited(pending), self._event_loop()).result()
+
+    @asynccontextmanager
+    async def _async_scope(self, job: Job) -> AsyncIterator[None]:
+        async with django_db.own_thread():
+            try:
+                yield
+            finally:
+                for cleanup in self._cleanups:
+                    with _logged_cleanup(job):
+                        pending = cleanup()
+                        if inspect.isawaitable(pending):
+                            await pending
+
     def _event_loop(self) -> asyncio.AbstractEventLoop:
         with self._changed:
             if not self._loop:
                 self._loop = asyncio.new_event_loop()
+                self._loop.set_default_executor(django_db.ClosingExecutor(thread_name_prefix="raftdeck"))
                 threading.Thread(target=self._run_loop, args=(self._loop,), name="raftdeck", daemon=True).start()
             return self._loop
 
@@ -269,3 +315,16 @@ class Worker:
                 self._changed.wait(min(left, LOOK_EVERY))
                 self._notice_stuck()
             self._stopped.set()
+
+
+@contextmanager
+def _logged_cleanup(job: Job) -> Iterator[None]:
+    """The handler has done its work, so a failed clean-up must not make the job run again."""
+    try:
+        yield
+    except Exception:
+        logger.exception("a clean-up after job %d failed", job.id)
+
+
+async def _awaited(pending: Awaitable[object]) -> None:
+    await pending

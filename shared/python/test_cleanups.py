@@ -1,0 +1,102 @@
+"""Tests what a worker cleans up after each job: Django's connections, and whatever the application registers."""
+
+import asyncio
+import sys
+import threading
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import django
+import pytest
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.db import connection
+from local_cluster import TIMEOUT
+from raftdeck import Worker, wire
+from raftdeck.testing import TemporaryNode
+
+
+@pytest.fixture(scope="module")
+def node():
+    with TemporaryNode() as shared:
+        yield shared
+
+
+def run(node, handler):
+    return node.client.wait(node.client.submit(handler, max_attempts=1).id, TIMEOUT)
+
+
+def test_each_job_gets_checked_connections_of_django_and_closes_them(node, tmp_path, monkeypatch):
+    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": tmp_path / "db"}})
+    django.setup()
+    pool = Mock(closed=False)
+    postgresql = SimpleNamespace(DatabaseWrapper=SimpleNamespace(_connection_pools={"default": pool}))
+    monkeypatch.setitem(sys.modules, "django.db.backends.postgresql.base", postgresql)
+    used = []
+    both_query = threading.Barrier(2, timeout=TIMEOUT)
+
+    def query(pause=lambda: None):
+        with connection.cursor() as cursor:
+            used.append(cursor.db)
+            pause()
+
+    worker = Worker(node.client)
+    worker.handler("plain")(lambda job: query())
+    worker.handler("async")(lambda job: sync_to_async(query)())
+    worker.handler("to-thread")(lambda job: asyncio.to_thread(query))
+    worker.handler("together")(lambda job: sync_to_async(query)(both_query.wait))
+    node.run(worker)
+    for handler in ("plain", "async", "to-thread"):
+        assert run(node, handler).state == wire.JOB_STATE_COMPLETED
+        assert used.pop().connection is None, handler
+    assert pool.check.call_count == 3
+    for job in node.client.submit_bulk("together", ["", ""], max_attempts=1):
+        assert node.client.wait(job.id, TIMEOUT).state == wire.JOB_STATE_COMPLETED
+
+
+def test_cleanups_run_where_the_handler_ran_and_do_not_change_its_outcome(node, caplog):
+    seen = []
+    worker = Worker(node.client)
+    worker.after_job(lambda: 1 / 0)
+    worker.after_job(lambda: seen.append(threading.get_ident()))
+
+    @worker.after_job
+    async def async_cleanup():
+        seen.append(asyncio.current_task())
+
+    @worker.handler("fails")
+    def fails(job):
+        seen.append(threading.get_ident())
+        raise KeyError
+
+    @worker.handler("returns")
+    async def returns(job):
+        seen.append(asyncio.current_task())
+        return "done"
+
+    node.run(worker)
+    assert run(node, "fails").error.startswith("KeyError")
+    assert len(seen) == 3 and seen[0] == seen[1]
+    job = run(node, "returns")
+    assert job.result == b"done"
+    assert len(seen) == 6 and seen[3] is seen[5]
+    assert f"a clean-up after job {job.id} failed" in caplog.messages
+
+
+def test_a_stop_does_not_cancel_a_cleanup(node):
+    jobs, ended = [], []
+    worker = Worker(node.client)
+
+    @worker.handler("short")
+    async def short(job):
+        jobs.append(job)
+
+    @worker.after_job
+    async def cleanup():
+        jobs[0]._interrupt("the job is cancelled")
+        await asyncio.sleep(0.01)
+        ended.append(True)
+
+    node.run(worker)
+    assert run(node, "short").state == wire.JOB_STATE_COMPLETED
+    assert ended
