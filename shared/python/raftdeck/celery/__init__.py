@@ -6,7 +6,6 @@
 | `publisher`, `consumer`, `messages` | messages as jobs |
 | `broadcasts`, `revokes`, `chords`, `store` | what is kept in keys |
 | `requests`, `housekeeping` | what runs only in a worker |
-| `room` | what a task does when results have used up their quota |
 | `private_names` | what is used of Celery beyond its public interface |
 | `settings`, `context` | the options, and who is calling |
 """

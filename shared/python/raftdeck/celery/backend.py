@@ -24,17 +24,18 @@ from ..errors import NotDone, Refused, Unknown
 from ..leases import logger
 from ..steps import time_left
 from ..values import cut
-from . import context, messages, private_names, room, running
+from . import context, messages, private_names, running
 from .chords import Chord, Counts, Expired
 from .repeats import Sender, task_ids
 from .settings import Settings
-from .store import FINAL, NOTICE, OPEN, store_of, value_of
+from .store import FINAL, NOTICE, OPEN, store_of, value_of, with_reserve
 
 # Limits of the cluster. A request has room for the key, too.
 VALUE_BYTES_MAX = 1_500_000
 READS_MAX = 128
 
 NOTICE_BYTES_MAX = 300  # of its error
+RESERVE_RESULT_BYTES_MAX = 64 << 10  # Larger results would soon use up the reserve.
 
 TIMEOUT = 60.0  # seconds
 FIRST_PAUSE = 0.005  # while it waits for a result
@@ -43,6 +44,15 @@ LAST_READ_MAX = 5.0  # beyond the timeout of that wait
 
 class NoRoom(EncodeError):
     """The cluster has refused a value that may fit later."""
+
+
+class SuccessWithoutResult(dict[str, Any]):
+    """The stored state of a task whose result did not fit. Reading the result raises, as any value would be wrong."""
+
+    def __missing__(self, key: str) -> Any:
+        if key == "result":
+            raise NoRoom(f"the task {self['task_id']} has succeeded, but the result store had no room for its result")
+        raise KeyError(key)
 
 
 class Backend(KeyValueStoreBackend):
@@ -91,7 +101,7 @@ class Backend(KeyValueStoreBackend):
 
     def set(self, key: bytes, value: bytes | str) -> None:
         with _within_quota():
-            room.write(partial(self._store.put_marked, self._full(key), _checked(value), self.expires), OPEN)
+            self._store.put_or_use_reserve(self._full(key), _checked(value), self.expires)
 
     def delete(self, key: bytes) -> None:
         self._store.call(pb.DeleteRangeRequest(key=self._full(key)))
@@ -133,27 +143,35 @@ class Backend(KeyValueStoreBackend):
         except EncodeError as error:
             if state == states.SUCCESS and not (request and isinstance(error, NoRoom)):
                 raise  # Celery records this as the failure of the task.
-            logger.error("cannot store the state %s of the task %s: %s", state, task_id, error)
-            if state in states.PROPAGATE_STATES:
+            logger.error("cannot store the state %s of the task %s in full: %s", state, task_id, error)
+            if state in states.READY_STATES:
                 with suppress(EncodeError):
-                    self._store_meta(key, task_id, {"status": state, "result": self._brief(result)}, NOTICE)
+                    self._store_meta(key, task_id, self._notice(meta), NOTICE)
         return result
 
     def _store_meta(self, key: bytes, task_id: str, meta: dict[str, Any], mark: bytes) -> None:
         value = _checked(self.encode({**meta, "task_id": str(task_id)}))
         is_final = pb.Compare(key=key, target=pb.Compare.VALUE, result=pb.Compare.GREATER, value=FINAL)
 
-        def put(mark: bytes) -> None:
-            def request(lease: int) -> pb.TxnRequest:
-                return pb.TxnRequest(compare=[is_final], failure=[keys.put(key, mark + value, lease)])
-
-            self._store.write(request, self.expires)
+        def request(lease: int) -> pb.TxnRequest:
+            return pb.TxnRequest(compare=[is_final], failure=[keys.put(key, mark + value, lease)])
 
         with _within_quota():
-            if mark == FINAL:
-                room.write(put, mark, may_give_up=True)
-            else:
-                put(mark)
+            self._store.write(request, self.expires)
+
+    def _notice(self, meta: dict[str, Any]) -> dict[str, Any]:
+        """Returns as much of a final state as the reserve should hold."""
+        if meta["status"] != states.SUCCESS:
+            return {"status": meta["status"], "result": self._brief(meta["result"])}
+        if len(self.encode(meta)) <= RESERVE_RESULT_BYTES_MAX:
+            return meta
+        names = {"status", "date_done", messages.STORED_BY}
+        if len(self.encode(meta["result"])) <= RESERVE_RESULT_BYTES_MAX:
+            names.add("result")
+        return {name: value for name, value in meta.items() if name in names}
+
+    def meta_from_decoded(self, meta: dict[str, Any]) -> Any:
+        return super().meta_from_decoded(meta) if "result" in meta else SuccessWithoutResult(meta)
 
     def _brief(self, failure: Any) -> Any:
         """Returns an encoded exception that is small enough for a notice."""
@@ -242,8 +260,7 @@ class Backend(KeyValueStoreBackend):
             self._chord(group_id).set(b"/size", _checked(self.encode(chord_size)))
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
-        chord = self._chord(group_id)
-        room.write(lambda _: chord.count(b"/added", result.id, b"", replaces=False, has_begun=False), NOTICE)
+        self._chord(group_id).count(b"/added", result.id, b"", replaces=False, has_begun=False)
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group):
@@ -306,7 +323,6 @@ class Backend(KeyValueStoreBackend):
 
 
 def _count_part(chord: Chord, request: Any, state: str, value: bytes) -> Counts | None:
-    """A part that has failed does not wait for room, because its chord fails either way."""
     receipt = messages.receipt(request)
     has_begun = bool(receipt) and messages.BEGUN_BY_0_3 not in receipt
     # A failed part that is retried in time saves its chord. The request then has the value twice.
@@ -316,7 +332,7 @@ def _count_part(chord: Chord, request: Any, state: str, value: bytes) -> Counts 
         return chord.count(b"/parts", request.id, mark + value, replaces=replaces, has_begun=has_begun)
 
     with _within_quota():
-        return count(OPEN) if state in states.PROPAGATE_STATES else room.write(count, OPEN)
+        return with_reserve(count)
 
 
 @contextmanager
@@ -326,7 +342,7 @@ def _within_quota() -> Iterator[None]:
     except Refused as refusal:
         if refusal.code != Code.RESOURCE_EXHAUSTED:
             raise
-        raise NoRoom(f"no room for results; {room.ADVICE}: {refusal}") from None
+        raise NoRoom(f"no room for results; see keys.celery_percent and result_expires: {refusal}") from None
 
 
 def _checked(value: bytes | str) -> bytes:

@@ -17,7 +17,6 @@ from .. import keys
 from .. import keys_pb2 as pb
 from ..errors import Refused
 from ..steps import run
-from . import room
 from .store import DAY, KEPT_LONG, NOTICE, Store, lease_of, value_of
 
 PARTS_PAGE = 128
@@ -46,11 +45,11 @@ class Chord:
         self._ttl = math.ceil(expires or KEPT_LONG)
 
     def begin(self) -> None:
-        room.write(lambda _: run(self._store.grant(self._lease, self._ttl)), NOTICE)
+        run(self._store.grant(self._lease, self._ttl))
 
     def set(self, name: bytes, value: bytes) -> None:
         request = pb.TxnRequest(success=[keys.put(self._key + name, NOTICE + value, self._lease)])
-        room.write(lambda _: self._store.write_with(request, self._lease, self._ttl), NOTICE)
+        self._store.write_with(request, self._lease, self._ttl)
 
     def get(self, name: bytes) -> bytes | None:
         return self._store.read(self._key + name)
