@@ -2,7 +2,7 @@
 //!
 //! A payload may have to be read from disk. So the conditions that need it are evaluated apart from the others, and last.
 
-use super::{NameField, NumberField, Pattern, Query, Term, Test, TextField, error_pattern};
+use super::{NameField, NumberField, Pattern, Query, Term, Test, TextField, error_pattern, json_escapes};
 use crate::JobState;
 
 /// What a query can see of a job, apart from its payload. A name or a text that the job does not have is empty.
@@ -45,14 +45,15 @@ impl Query {
     /// Whether the job meets all conditions that do not look at its payload.
     #[must_use]
     pub fn matches_fields(&self, job: &JobFields<'_>, now_ms: u64) -> bool {
-        self.terms.iter().filter(|term| term.payload_text().is_none()).all(|term| term.holds(job, "", now_ms))
+        self.terms.iter().filter(|term| term.payload_text().is_none()).all(|term| term.holds(job, &[], now_ms))
     }
 
-    /// Whether the job meets all other conditions.
+    /// Whether the job meets all other conditions. The payload is searched both as it is and with its JSON escapes decoded.
     #[must_use]
     pub fn matches_payload(&self, job: &JobFields<'_>, payload: &[u8]) -> bool {
-        let payload = folded(payload);
-        self.terms.iter().filter(|term| term.payload_text().is_some()).all(|term| term.holds(job, &payload, 0))
+        let mut forms = vec![folded(payload)];
+        forms.extend(json_escapes::decoded(payload).as_deref().map(folded));
+        self.terms.iter().filter(|term| term.payload_text().is_some()).all(|term| term.holds(job, &forms, 0))
     }
 
     /// Whether any condition looks at the payload.
@@ -61,11 +62,13 @@ impl Query {
         self.terms.iter().any(|term| term.payload_text().is_some())
     }
 
-    /// Whether these bytes contain any text that the query looks for in payloads. If they do not, a payload among them counts as
+    /// Whether these bytes may contain any text that the query looks for in payloads. If they do not, a payload among them counts as
     /// an empty one.
     #[must_use]
     pub fn may_find_in(&self, bytes: &[u8]) -> bool {
-        self.terms.iter().filter_map(Term::payload_text).any(|text| contains(bytes, text))
+        // Escapes cannot be decoded here, because the bytes before the payload may end in a backslash.
+        let may_have_escapes = memchr::memchr(b'\\', bytes).is_some();
+        self.terms.iter().filter_map(Term::payload_text).any(|text| may_have_escapes || contains(bytes, text))
     }
 
     /// Whether no job with an empty payload matches.
@@ -83,8 +86,9 @@ impl Term {
         }
     }
 
-    /// `payload` is [`folded`].
-    fn holds(&self, job: &JobFields<'_>, payload: &str, now_ms: u64) -> bool {
+    /// Each form of the payload is [`folded`].
+    fn holds(&self, job: &JobFields<'_>, payload_forms: &[String], now_ms: u64) -> bool {
+        let payload_contains = |text: &str| payload_forms.iter().any(|form| form.contains(text));
         let holds = match &self.test {
             Test::State(states) => states.contains(&job.state),
             Test::Name(field, patterns) => match field {
@@ -100,9 +104,9 @@ impl Term {
             Test::Text(field, text) => match field {
                 TextField::Error => contains(job.error.as_bytes(), text),
                 TextField::Worker => contains(job.worker.as_bytes(), text),
-                TextField::Payload => payload.contains(text),
+                TextField::Payload => payload_contains(text),
                 TextField::Row => contains(job.row().as_bytes(), text),
-                TextField::RowOrPayload => payload.contains(text) || contains(job.row().as_bytes(), text),
+                TextField::RowOrPayload => payload_contains(text) || contains(job.row().as_bytes(), text),
             },
             Test::Number(field, comparison, bound) => {
                 job.number(*field, now_ms).is_some_and(|number| comparison.holds(number.cmp(bound)))

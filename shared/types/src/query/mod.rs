@@ -1,6 +1,7 @@
 //! The query that selects jobs for lists, counts and bulk actions. Nodes evaluate it; `docs/reference/queries.md` has its syntax.
 
 mod error_pattern;
+mod json_escapes;
 mod matching;
 mod mentions;
 mod syntax;

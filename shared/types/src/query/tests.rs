@@ -135,6 +135,21 @@ proptest! {
 }
 
 #[test]
+fn text_is_found_behind_the_escapes_of_json() {
+    let payload =
+        br#"{"to": "M\u00fcller \ud83d\ude00", "path": "C:\\u00e9\/a", "says": "\"hi\"", "bad": "\ud83d \u+0e9 \u00"#;
+    let finds = |text: &str| {
+        let query = Query::default().with_payload(text);
+        query.may_find_in(payload) && query.matches_payload(&JOB, payload)
+    };
+    for text in ["Müller 😀", "MÜLLER", r"M\u00fcller", r"C:\u00e9/a", r#""hi""#, r"\ud83d \u+0e9 \u00"] {
+        assert!(finds(text), "{text}");
+    }
+    assert!(!finds("é") && !finds("Muller"));
+    assert!(!"!payload:müller".parse::<Query>().unwrap().matches_payload(&JOB, payload));
+}
+
+#[test]
 fn a_logged_query_has_no_text_that_searches_payloads() {
     let logged = "queue:mail payload:secret1 secret2".parse::<Query>().unwrap().to_logged();
     assert!(logged.contains("queue:mail") && !logged.contains("secret"), "{logged}");
