@@ -11,6 +11,16 @@ pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
         .unwrap_or_else(|| without_rust_types(&error.message().trim().replace('\n', ", "), "a table"))
 }
 
+/// Explains a JSON body that begins with a comment or a code fence, as one that was copied from a web page may.
+#[must_use]
+pub fn text_before_json(body: &[u8]) -> Option<String> {
+    let start = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_start();
+    let (comment, fence) = ("a comment", "a Markdown code fence");
+    let markers = [("//", comment), ("/*", comment), ("#", comment), ("<!--", comment), ("```", fence), ("~~~", fence)];
+    let (marker, name) = markers.into_iter().find(|(marker, _)| start.starts_with(marker.as_bytes()))?;
+    Some(format!("the body begins with {name} ({marker}), which JSON does not allow; expected a JSON object"))
+}
+
 /// Names a character outside of quotes and comments that looks like a space, or like nothing. Text from web pages has them.
 #[must_use]
 pub fn invisible_character(line: &str) -> Option<String> {

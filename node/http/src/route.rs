@@ -16,7 +16,7 @@ use axum::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use raftdeck_shared::{
-    parse_errors::{invisible_character, without_rust_types},
+    parse_errors::{invisible_character, text_before_json, without_rust_types},
     plain::shown,
     task,
 };
@@ -157,7 +157,8 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     // A list would be taken as the fields in their order.
     if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(Error::new(StatusCode::BAD_REQUEST, "expected a JSON object as the body"));
+        let why = text_before_json(body).unwrap_or_else(|| "expected a JSON object as the body".into());
+        return Err(Error::new(StatusCode::BAD_REQUEST, why));
     }
     lists::check(body, lists::JSON_ITEMS_MAX)?;
     parse_json(body).or_else(|error| match integers::made_plain(body) {
@@ -221,6 +222,11 @@ mod tests {
             (r#"{"needs": "gpu"}"#, "expected a list at line 1"),
             (r#"{"delay_ms": "5s"}"#, "expected a whole number from 0"),
             ("{\"queue\"\u{a0}: \"a\"}", "line 1: column 9 has a no-break space"),
+            ("// a job\n{}", "begins with a comment (//)"),
+            ("\u{feff}\n/* a job */ {}", "begins with a comment (/*)"),
+            ("# a job\n{}", "begins with a comment (#)"),
+            ("```json\n{}\n```", "begins with a Markdown code fence"),
+            ("[]", "expected a JSON object as the body"),
         ] {
             let reply = serde_json::to_value(from_json::<NewJob>(body.as_bytes()).err()).unwrap();
             assert!(reply["error"].as_str().unwrap().contains(why), "{reply}");

@@ -209,6 +209,9 @@ impl Gateway {
 
 /// The messages of a request: one, or several for a stream.
 fn read(method: &MethodDescriptor, body: &[u8], items_max: usize) -> Result<Vec<DynamicMessage>, Status> {
+    if let Some(why) = raftdeck_shared::parse_errors::text_before_json(body) {
+        return Err(Status::invalid_argument(why));
+    }
     raftdeck_http::lists::check(body, items_max)?;
     let all = serde_json::Deserializer::from_slice(if body.trim_ascii().is_empty() { b"{}" } else { body })
         .into_iter::<&RawValue>();
