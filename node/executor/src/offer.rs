@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 use raftdeck_shared::{
     cluster::{ClusterFile, Handler},
     task,
-    worker::{Handlers, Job, JobError, Stop},
+    worker::{Handlers, Job, JobError},
 };
 use tokio::{
     sync::{OnceCell, watch},
@@ -109,8 +109,8 @@ impl Offer {
                         }
                         Err(NotStarted(why)) => {
                             failed_starts.record(&job.handler, why);
-                            // As at a shutdown, the job is given back and loses no attempt.
-                            Err(JobError::Stopped(Stop::Shutdown))
+                            // The program never ran, so the job is given back and loses no attempt.
+                            Err(JobError::Snooze(Duration::ZERO))
                         }
                     }
                 }

@@ -18,6 +18,7 @@
 //! - A handler runs only while the cluster cannot have leased its job to another worker (`lease`).
 //! - A job whose lease was lost is never settled. Other jobs are settled (acked, failed or released) with their token,
 //!   with retries until the lease ends.
+//! - A shutdown never releases a job with `max_attempts = 1` whose handler has started. Such a job fails instead.
 
 mod backoff;
 mod handlers;
@@ -211,8 +212,8 @@ impl Worker {
         self
     }
 
-    /// Runs jobs until `shutdown` is ready, lets the running ones finish, and gives back those that take too long. While the
-    /// cluster cannot be reached, it keeps trying.
+    /// Runs jobs until `shutdown` is ready, lets the running ones finish, and gives back those that take too long. A started
+    /// job with `max_attempts = 1` fails instead. While the cluster cannot be reached, the worker keeps trying.
     ///
     /// # Errors
     /// The cluster has refused the registration, for example because a name is invalid.
@@ -492,7 +493,7 @@ impl Worker {
                 };
                 match job.lease().stop_reason() {
                     Some(stop) => Err(JobError::Stopped(stop)),
-                    None => handler?(job.clone()).await,
+                    None => handler?(job.clone()).await.map_err(|error| fail_if_single_attempt(&job, error)),
                 }
             });
             let outcome = tokio::select! {
@@ -502,7 +503,7 @@ impl Worker {
             };
             let end = async {
                 job.report().await;
-                if matches!(outcome, Err(JobError::Stopped(Stop::Shutdown))) {
+                if matches!(outcome, Err(JobError::Stopped(Stop::Shutdown) | JobError::Snooze(Duration::ZERO))) {
                     claims.wait_for_the_last().await;
                 }
                 // Without renewals, a cluster that does not answer cannot keep the slot busy forever.
@@ -533,6 +534,16 @@ impl Claims {
             drop(self.have_ended.subscribe().wait_for(|have_ended| *have_ended).await);
         }
     }
+}
+
+/// Turns the shutdown of a started job into a failure if the job has only one attempt. A release would let it start again.
+fn fail_if_single_attempt(job: &Job, error: JobError) -> JobError {
+    if error != JobError::Stopped(Stop::Shutdown) || job.max_attempts != 1 {
+        return error;
+    }
+    let reason = "interrupted because the worker stopped; not started again because max_attempts is 1";
+    warn!(job = job.id, handler = job.handler, "failed: {reason}");
+    JobError::Retry(reason.into())
 }
 
 fn has_changed(handlers: &watch::Receiver<Handlers>) -> bool {

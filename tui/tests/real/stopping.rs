@@ -25,9 +25,9 @@ async fn job(cluster: &Cluster, id: u64) -> wire::Job {
     cluster.client(None).get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap()
 }
 
-/// Submits a job with one attempt, and returns its id and the pid of its program.
-async fn begin_job(cluster: &Cluster) -> (u64, u32) {
-    let id = cluster.run(&format!("submit gated {} --max-attempts 1", cluster.path("gate").display()));
+/// Submits a job, and returns its id and the pid of its program.
+async fn begin_job(cluster: &Cluster, attempts: u32) -> (u64, u32) {
+    let id = cluster.run(&format!("submit gated {} --max-attempts {attempts}", cluster.path("gate").display()));
     let id = id.trim().parse().unwrap();
     let pid = async || Ok(job(cluster, id).await.progress.ok_or("no log")?.log[0].parse::<u32>()?);
     (id, wait_for("the program", TIMEOUT, pid).await)
@@ -49,7 +49,7 @@ async fn nodes_that_stop_together_keep_their_quorum_until_the_last_job_has_finis
 }
 
 async fn stop_together(cluster: Cluster) {
-    let (id, _) = begin_job(&cluster).await;
+    let (id, _) = begin_job(&cluster, 1).await;
     let mut down = cluster.command(&["down"]).stdout(std::process::Stdio::null()).spawn().unwrap();
     cluster
         .statuses_until("one node that finishes its job", |all| {
@@ -66,12 +66,13 @@ async fn stop_together(cluster: Cluster) {
 async fn a_job_that_takes_too_long_is_given_back_without_an_attempt() {
     for (drain_ms, stop) in [(200, "restart n1"), (60_000, "down --now")] {
         let cluster = with_drain(1, drain_ms, "");
-        begin_job(&cluster).await;
+        begin_job(&cluster, 2).await;
         assert!(!cluster.run(stop).contains("killed"));
         fs::write(cluster.path("gate"), "").unwrap();
         cluster.up();
         cluster.until("job 1", "completed").await;
         assert_eq!(history(&job(&cluster, 1).await), ["submitted", "claimed", "released", "claimed", "completed"]);
+        assert_eq!(job(&cluster, 1).await.attempt, 1);
     }
 }
 
@@ -79,7 +80,7 @@ async fn a_job_that_takes_too_long_is_given_back_without_an_attempt() {
 #[tokio::test]
 async fn a_program_that_is_signalled_together_with_its_node_does_not_fail() {
     let cluster = with_drain(1, 60_000, "");
-    let (node, program) = (cluster.wait_for_leader().await.pid, begin_job(&cluster).await.1);
+    let (node, program) = (cluster.wait_for_leader().await.pid, begin_job(&cluster, 2).await.1);
     [program, node].into_iter().for_each(terminate);
     cluster.run("down");
     cluster.up();

@@ -162,7 +162,7 @@ async fn a_job_whose_program_has_vanished_is_given_back_and_no_other_is_claimed(
     let mut cluster = Fixture::start(handlers, settings(1, 10_000)).await;
     assert_eq!(cluster.claim().await.handlers, ["echo", "fail", "it", "sleep"]);
     std::fs::remove_file(program).unwrap();
-    cluster.give("it", b"", |_| {});
+    cluster.give("it", b"", |job| job.max_attempts = 1);
     assert!(matches!(cluster.settled().await, Request::Release(_)));
     cluster.claim_where(|claim| claim.handlers == ["echo", "fail", "sleep"]).await;
 }
@@ -368,6 +368,31 @@ async fn a_stopping_node_ends_its_programs_and_returns_their_jobs() {
     cluster.stopped().await;
     processes.ended().await;
     assert_eq!(cluster.executing(), 0);
+}
+
+#[tokio::test]
+async fn a_stopping_node_fails_a_started_job_that_has_one_attempt() {
+    let mut processes = Watched::new();
+    let mut cluster = Fixture::start([("it", family(FAMILY, &processes))], settings(1, 10_000)).await;
+    cluster.give("it", b"", |job| job.max_attempts = 1);
+    processes.started().await;
+    cluster.stop();
+    let error = failure(cluster.settled().await).error;
+    assert_eq!(error, "interrupted because the worker stopped; not started again because max_attempts is 1");
+    cluster.stopped().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_node_returns_a_job_with_one_attempt_that_has_not_started() {
+    let mut cluster = Fixture::start([], settings(1, 10_000)).await;
+    cluster.answer_claims(false);
+    cluster.give("sleep", b"60000", |job| job.max_attempts = 1);
+    cluster.claim().await;
+    cluster.stop();
+    time::sleep(Duration::from_millis(20)).await;
+    cluster.answer_claims(true);
+    assert!(matches!(cluster.settled().await, Request::Release(_)));
+    cluster.stopped().await;
 }
 
 #[tokio::test(start_paused = true)]
