@@ -17,7 +17,7 @@ def raftdeck_node() -> Iterator[TemporaryNode]:
     """An empty cluster of one node, to which all clients talk. It has `address`, `url`, `client` and `run(worker)`."""
     from raftdeck.testing import TemporaryNode
 
-    with TemporaryNode() as node:
+    with TemporaryNode(redirect=True) as node:
         yield node
 
 

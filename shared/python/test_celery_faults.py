@@ -23,7 +23,7 @@ from raftdeck.testing import TemporaryNode
 
 @pytest.fixture(scope="module")
 def node():
-    with TemporaryNode(redirect=False) as shared:
+    with TemporaryNode() as shared:
         yield shared
 
 

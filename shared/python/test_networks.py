@@ -118,7 +118,7 @@ def outcomes(nodes, situation):
 
 @pytest.fixture(scope="module")
 def node():
-    with TemporaryNode(redirect=False) as shared:
+    with TemporaryNode() as shared:
         yield shared
 
 

@@ -17,10 +17,9 @@ SUBMIT = "import sys, raftdeck; raftdeck.Client(sys.argv[1]).submit('echo', queu
 
 
 @pytest.fixture(scope="module")
-def real():
-    """Plays the application's real cluster. Its clients use a host name, so they do not name a temporary node."""
-    with TemporaryNode(redirect=False) as node:
-        yield node.address.replace("127.0.0.1", "localhost")
+def real(cluster):
+    """The address of the application's real cluster."""
+    return cluster.addresses().split(",")[0]
 
 
 def test_all_clients_talk_to_the_temporary_node_until_it_ends(real):
@@ -33,7 +32,7 @@ def test_all_clients_talk_to_the_temporary_node_until_it_ends(real):
     async def submit_async(job):
         await async_client.submit("echo", queue="async-follow-up")
 
-    with TemporaryNode() as node:
+    with TemporaryNode(redirect=True) as node:
         node.run(worker)
         for handler in ("plain", "async"):
             assert client.wait(client.submit(handler).id, TIMEOUT).state == wire.JOB_STATE_COMPLETED
@@ -47,7 +46,46 @@ def test_all_clients_talk_to_the_temporary_node_until_it_ends(real):
     assert redirects.VARIABLE not in os.environ
 
 
-def test_a_handler_that_outlives_its_test_does_not_reach_the_real_cluster(real, monkeypatch):
+def test_the_fixture_redirects_all_clients_but_those_of_another_temporary_node(real, raftdeck_node):
+    Client(real).submit("echo")
+    with TemporaryNode() as other:
+        names = [other.address, other.address.replace("127.0.0.1", "localhost"), [other.address, other.address]]
+        for addresses in names:
+            Client(addresses).submit("echo")
+        subprocess.run([sys.executable, "-c", SUBMIT, other.address], check=True, timeout=TIMEOUT)
+        Client(real).submit("echo")
+        assert (raftdeck_node.client.count(), other.client.count()) == (2, len(names) + 1)
+
+
+def test_a_node_without_the_fixture_leaves_the_clients_of_the_test_alone(real):
+    client = Client(real)
+    worker = Worker(client)
+    worker.handler("idle")(lambda job: None)
+    with TemporaryNode() as node:
+        node.run(worker)
+        job = client.submit("echo", queue="direct").id
+        subprocess.run([sys.executable, "-c", SUBMIT, real], check=True, timeout=TIMEOUT)
+        assert node.client.count() == 0
+    assert client.get(job).queue == "direct"
+
+
+def test_a_node_without_the_fixture_takes_only_the_calls_of_handlers_to_the_cluster_of_their_worker(real, cluster):
+    worker = Worker(Client(real))
+
+    @worker.handler("both")
+    async def both(job):
+        await AsyncClient(real).submit("echo", queue="own")
+        return (await AsyncClient(cluster.addresses().split(",")[1]).submit("echo", queue="other")).id
+
+    with TemporaryNode() as node:
+        node.run(worker)
+        done = node.client.wait(node.client.submit("both").id, TIMEOUT)
+        assert {job.queue for job in node.client.jobs()} == {"default", "own"}
+    assert Client(real).get(int(done.result)).queue == "other"
+
+
+@pytest.mark.parametrize("redirect", [False, True])
+def test_a_handler_that_outlives_its_test_does_not_reach_the_real_cluster(real, monkeypatch, redirect):
     monkeypatch.setattr(testing, "GRACE", 0)
     client = Client(real)
     worker = Worker(client)
@@ -62,9 +100,9 @@ def test_a_handler_that_outlives_its_test_does_not_reach_the_real_cluster(real, 
         except NotDone as error:
             outcome.set_exception(error)
 
-    with TemporaryNode() as node:
+    with TemporaryNode(redirect=redirect) as node:
         node.run(worker)
-        client.submit("slow")
+        node.client.submit("slow")
         assert has_started.wait(TIMEOUT)
     has_ended.set()
     with pytest.raises(NotDone, match=node.address):

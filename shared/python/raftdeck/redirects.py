@@ -1,4 +1,4 @@
-"""Keeps tests away from real clusters: while a test node is active, every client talks to that node.
+"""Keeps tests away from real clusters: while a test node that redirects is active, every client talks to it.
 
 A client that names a test node keeps talking to it. Child processes learn of the nodes from their environment.
 """
@@ -21,11 +21,15 @@ class Target:
 
     address: str
     redirects: bool = True
+    only_from: frozenset[str] | None = None  # If set, only clients with one of these addresses are redirected.
     # The clients that talk to this node in place of the application's clients.
     stand_ins: WeakKeyDictionary[object, Any] = field(default_factory=WeakKeyDictionary)
 
     def is_named_by(self, addresses: list[str]) -> bool:
-        return addresses == [self.address]
+        return any(address.replace("localhost:", "127.0.0.1:") == self.address for address in addresses)
+
+    def takes(self, addresses: list[str]) -> bool:
+        return self.redirects and (self.only_from is None or not self.only_from.isdisjoint(addresses))
 
 
 _active = [Target(address) for address in os.environ.get(VARIABLE, "").split(",") if address]
@@ -38,9 +42,10 @@ def target_of(addresses: list[str]) -> Target | None:
     for node in tuple(_active):
         if node.is_named_by(addresses):
             return node
-        if node.redirects:
+        if node.takes(addresses):
             target = node
-    return _of_handler.get() or target
+    bound = _of_handler.get()
+    return bound if bound and bound.takes(addresses) else target
 
 
 @contextmanager
@@ -59,7 +64,7 @@ def active(target: Target) -> Iterator[None]:
 @contextmanager
 def for_handler(target: Target | None) -> Iterator[None]:
     """Binds the current thread or task to a node, so that a handler that outlives its test stays redirected."""
-    token = _of_handler.set(target if target and target.redirects else None)
+    token = _of_handler.set(target)
     try:
         yield
     finally:

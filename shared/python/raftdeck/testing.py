@@ -11,6 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -49,14 +50,14 @@ peer = "127.0.0.1:{peer}"
 class TemporaryNode:
     """For `with`: a cluster of one node, whose data is deleted at the end. `settings` is TOML for its cluster file.
 
-    Inside the block, all clients of this process and its children talk to this node, unless they name another
-    temporary node. With `redirect=False`, they keep their own addresses.
+    With `redirect=True`, all clients of this process and its children talk to this node inside the block, unless they
+    name another temporary node.
     """
 
     address: str
     client: Client
 
-    def __init__(self, settings: str = "", *, redirect: bool = True) -> None:
+    def __init__(self, settings: str = "", *, redirect: bool = False) -> None:
         self._settings = settings
         self._redirect = redirect
         self._cleanup = ExitStack()
@@ -81,8 +82,14 @@ class TemporaryNode:
         self._cleanup.close()
 
     def run(self, worker: Worker) -> None:
-        """Runs the handlers of a worker on this node until the node ends."""
-        self._cleanup.enter_context(_running(worker._copy_for(self.client, GRACE), self.client))
+        """Runs the handlers of a worker on this node until the node ends.
+
+        Their calls to the worker's own cluster go to this node, even without `redirect`.
+        """
+        copy = worker._copy_for(self.client, GRACE)
+        only_from = None if self._redirect else frozenset(worker._client._nodes.given)
+        copy._test_node = replace(self._target, redirects=True, only_from=only_from)
+        self._cleanup.enter_context(_running(copy, self.client))
 
     def _start(self, program: str, folder: Path, cleanup: ExitStack) -> bool:
         with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
@@ -98,7 +105,8 @@ class TemporaryNode:
         cleanup.callback(node.wait)
         cleanup.callback(node.kill)
         self.address = f"127.0.0.1:{api}"
-        cleanup.enter_context(redirects.active(redirects.Target(self.address, self._redirect)))
+        self._target = redirects.Target(self.address, self._redirect)
+        cleanup.enter_context(redirects.active(self._target))
         self.client = cleanup.enter_context(Client(self.address))
         deadline = time.monotonic() + TIMEOUT
         while node.poll() is None and time.monotonic() < deadline:
@@ -121,7 +129,7 @@ def call_handler(
     """Calls a handler without a node, and returns or raises what it does. Await the call of an async handler.
 
     `steps` are the results that earlier attempts have recorded, and `parents` are the results of the job's parents.
-    If the handler uses a client while no temporary node is active, that call raises `RuntimeError`.
+    If the handler uses a client that neither names a temporary node nor is redirected, that call raises `RuntimeError`.
     """
     claimed = wire.ClaimedJob(id=id, token=attempt, attempt=attempt, queue=queue, payload=to_bytes(payload))
     for name, value in (steps or {}).items():

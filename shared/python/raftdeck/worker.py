@@ -81,6 +81,7 @@ class Worker:
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
         self._handlers: dict[str, Handler] = {}
         self._cleanups: list[Callable[[], object]] = []
+        self._test_node: redirects.Target | None = None  # to which the calls of its handlers go
         self._running: set[Job] = set()
         self._changed = threading.Condition()  # guards `_running`
         self._capacities = {label.name: threading.Semaphore(label.capacity) for label in self._labels if label.capacity}
@@ -122,7 +123,7 @@ class Worker:
         """
         if self._stopping.is_set():
             raise RuntimeError("this worker has stopped; expected a new one")
-        self._test_node = redirects.target_of(self._client._nodes.given)
+        self._test_node = self._test_node or redirects.target_of(self._client._nodes.given)
         self._client = self._client._for_leases()
         with on_signals(self._on_signal):
             if not self._wait_for_cluster():
