@@ -16,7 +16,8 @@ from unittest.mock import Mock
 
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Client, Job, NotDone, Refused, Unknown, Worker, keeper, wire
+from raftdeck import AsyncClient, Client, Job, NotDone, Refused, Unknown, Worker, groups, keeper, wire
+from raftdeck.engine import Engine
 from raftdeck.leases import RELEASED, Lease, Phase
 from test_worker import events
 
@@ -79,8 +80,8 @@ worker.run()
 
 
 def wait_for_handler(client, name):
-    groups = [client.in_group(group) for group in (2, 3)]
-    until(lambda: all(any(name in w.handlers for w in g.call(wire.WorkersRequest()).workers) for g in groups))
+    clients = [client.in_group(group) for group in (2, 3)]
+    until(lambda: all(any(name in w.handlers for w in c.call(wire.WorkersRequest()).workers) for c in clients))
 
 
 def running_job(client, name):
@@ -238,6 +239,30 @@ def test_a_stop_fails_only_the_started_jobs_that_have_one_attempt(client, name, 
         assert (job.state, job.error) == (wire.JOB_STATE_DISCARDED, reason)
         assert f"job {job.id} failed: {reason}" in caplog.messages
     assert events(client.get(twice.id))[-1] == "released"
+
+
+def test_a_stop_does_not_start_a_job_that_waits_for_a_label(client, name, cleanup, monkeypatch):
+    started = []
+    worker = Worker(client, name, labels={"gpu": 1}, grace=0)
+    worker.handler(name)(lambda job: (started.append(job.id), job.sleep(TIMEOUT)))
+
+    # The running job is interrupted first, and frees its label well before the other one is released.
+    def running_first(engine):
+        for lease in sorted(engine._held, key=lambda lease: -lease.phase):
+            yield lease
+            if worker._stopped.is_set():
+                time.sleep(0.3)
+
+    monkeypatch.setattr(Engine, "_leases", running_first)
+    running = cleanup.enter_context(ThreadPoolExecutor()).submit(worker.run)
+    cleanup.callback(worker.stop)
+    queues = {min(groups.of_queues([f"gpu-{n}"], 3)): f"gpu-{n}" for n in range(20)}.values()
+    options = {"needs": ["gpu"], "max_attempts": 1, "allow_unknown_handler": True}
+    jobs = [client.submit(name, queue=queue, **options).id for queue in queues]
+    until(lambda: started and len(worker._jobs()) == 2)
+    worker.stop()
+    running.result(TIMEOUT)
+    assert [events(client.get(job))[-1] for job in jobs if job not in started] == ["released"]
 
 
 def test_a_job_with_one_attempt_is_released_if_it_has_not_started():

@@ -220,6 +220,8 @@ class Worker:
                     job.check()
                 django_db.check_pools()
                 held.callback(django_db.close_connections)
+                if self._stopped.is_set():  # The interruption of another job may have freed its label.
+                    raise Interrupted("the worker stopped")
                 self._engine.start(lease)
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)
