@@ -59,7 +59,7 @@ def test_a_success_is_acknowledged_without_an_error_callback_and_a_warm_shutdown
 def test_a_large_result_is_a_success_that_cannot_be_read(site):
     site.start()
     large = site.guarded("text", 100_000).delay()
-    with pytest.raises(EncodeError, match="has succeeded, but the result store had no room"):
+    with pytest.raises(EncodeError, match="has succeeded, but the result store had no room.*keys.celery_percent"):
         large.get(TIMEOUT)
     assert (large.state, site.end_of(large), site.client.count()) == ("SUCCESS", wire.JOB_STATE_COMPLETED, 1)
 

@@ -37,6 +37,8 @@ READS_MAX = 128
 NOTICE_BYTES_MAX = 300  # of its error
 RESERVE_RESULT_BYTES_MAX = 64 << 10  # Larger results would soon use up the reserve.
 
+ADVICE = "see keys.celery_percent and result_expires"
+
 TIMEOUT = 60.0  # seconds
 FIRST_PAUSE = 0.005  # while it waits for a result
 LAST_READ_MAX = 5.0  # beyond the timeout of that wait
@@ -51,7 +53,8 @@ class SuccessWithoutResult(dict[str, Any]):
 
     def __missing__(self, key: str) -> Any:
         if key == "result":
-            raise NoRoom(f"the task {self['task_id']} has succeeded, but the result store had no room for its result")
+            cause = "the result store had no room for its result"
+            raise NoRoom(f"the task {self['task_id']} has succeeded, but {cause}; {ADVICE}")
         raise KeyError(key)
 
 
@@ -342,7 +345,7 @@ def _within_quota() -> Iterator[None]:
     except Refused as refusal:
         if refusal.code != Code.RESOURCE_EXHAUSTED:
             raise
-        raise NoRoom(f"no room for results; see keys.celery_percent and result_expires: {refusal}") from None
+        raise NoRoom(f"no room for results; {ADVICE}: {refusal}") from None
 
 
 def _checked(value: bytes | str) -> bytes:
