@@ -233,7 +233,7 @@ fn a_conflict_stays_for_800_ms_after_it_is_overwritten() {
     let mut console = split();
     console.keys("v");
     assert_eq!(entry_on_stage(&mut console, 12_000, 3, 1840), (6, Fill::Conflicting));
-    let discarded = What::Discarded(wire::EntriesDiscarded { from: 1840, ..Default::default() });
+    let discarded = What::Discarded(wire::EntriesDiscarded { from: 1840 });
     console.observe(seen(1, 4, UNIX_MS + 12_000, 7, discarded));
     console.status(wire::NodeStatus { at_ms: UNIX_MS + 12_001, commit: 1838, log_tail: log(1841, 7), ..status(4) });
     assert_eq!(entry_on_stage(&mut console, 12_750, 3, 1840), (6, Fill::Conflicting));

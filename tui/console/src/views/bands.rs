@@ -119,7 +119,7 @@ impl Bands {
             let ago_ms = self.range.ms * u64::from(ticks - tick) / u64::from(ticks);
             let ago = match ago_ms {
                 0 => "now".to_owned(),
-                ..=MINUTE_MS => format!("{} s", ago_ms / 1000),
+                1..=MINUTE_MS => format!("{} s", ago_ms / 1000),
                 _ => format!("{} min", ago_ms as f64 / MINUTE_MS as f64),
             };
             let label = Line::from(skin.span(Tone::Dim, format!(" {ago}{} ", if tick == 0 { " ago" } else { "" })));

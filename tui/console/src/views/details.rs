@@ -37,13 +37,13 @@ pub(super) struct Details<'a> {
 
 impl<'a> Details<'a> {
     /// `in_row` names the fields that the list shows in full. Returns `None` if there will never be more to say.
-    pub(super) fn new(model: &'a Model, list: &'static List, listed: Row, in_row: Vec<&str>) -> Option<Details<'a>> {
+    pub(super) fn new(model: &'a Model, list: &'static List, listed: &Row, in_row: &[&str]) -> Option<Details<'a>> {
         // While the cursor follows the newest row, it may move faster than details arrive. Then the last ones stay, with their id.
         let listing = model.listing(list);
         let last_answer = listing.feeds.get(&Part::Details).and_then(|feed| feed.answer.as_ref());
         let last_read = last_answer.filter(|_| listing.cursor.is_none() && model.is_live()).map(|(_, table, _)| table);
         let read = model.answer(list, Part::Details).map(|(table, _)| table).or(last_read);
-        let mut row = read.and_then(|table| table.rows.first()).unwrap_or(&listed).clone();
+        let mut row = read.and_then(|table| table.rows.first()).unwrap_or(listed).clone();
         let title = if row.id == listed.id { "Details".to_owned() } else { format!("Details of {}", clean(&row.id)) };
         // A leading field, such as an error, may have more lines than its cell shows.
         row.fields.retain(|(label, ..)| list.details.contains(label) || !in_row.contains(label));

@@ -53,7 +53,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         let table = fitted(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
         let is_whole = |column: &&Column<usize>| width(&cell(model, list, &row, column.key).0) <= column.width;
         let in_row = Vec::from_iter(table.columns.iter().filter(is_whole).map(|column| list.columns[column.key].0));
-        Details::new(model, list, row, in_row)
+        Details::new(model, list, &row, &in_row)
     };
     if is_wide && let Some(details) = details(beside) {
         details.draw(canvas.part(Rect { x: beside.right(), ..area }));

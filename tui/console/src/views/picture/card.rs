@@ -154,8 +154,7 @@ impl Card<'_> {
         let scale = if foot >= 7 { 2 } else { 1 };
         let (label, number, tone) = self.large_value();
         let digits = (1..=scale).rev().filter_map(|scale| font::large(&number, scale));
-        let digits =
-            digits.filter(|_| skin.glyphs.has_blocks).find(|rows| width(&rows[0]) + TEXT_CELLS_MIN + 1 <= cells);
+        let digits = digits.filter(|_| skin.glyphs.has_blocks).find(|rows| width(&rows[0]) + TEXT_CELLS_MIN < cells);
         let digit_cells = digits.as_ref().map_or(0, |rows| width(&rows[0]) + 1);
         let top = (foot - 1) / 2;
 

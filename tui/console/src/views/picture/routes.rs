@@ -155,7 +155,7 @@ impl Grid {
                     Some(0)
                 };
                 let Some(extra) = extra else { continue };
-                let step = if onwards % 2 == 0 { STEP_ACROSS } else { STEP_DOWN };
+                let step = if onwards.is_multiple_of(2) { STEP_ACROSS } else { STEP_DOWN };
                 let cost = cost + step + extra + if turn == 0 { 0 } else { BEND };
                 open.push(Reverse((cost + distance(next), cost, next, onwards, cell, direction)));
             }
