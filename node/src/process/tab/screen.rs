@@ -123,8 +123,12 @@ impl Screen {
     fn rows_of(&self, line: &Line, columns: usize, rows_max: usize) -> Vec<String> {
         // A narrow pane has no room for times.
         let time = if columns >= 3 * line.time.len() { &line.time } else { "" };
-        let text = Vec::from_iter(line.text.chars());
-        let parts = text.chunks(columns - time.len()).take(rows_max).enumerate();
+        let mut text = Vec::from_iter(line.text.chars());
+        let cells = columns - time.len();
+        if text.len() > cells * rows_max {
+            text.splice(cells * rows_max - 1.., ['~']);
+        }
+        let parts = text.chunks(cells).enumerate();
         let rows = parts.map(|(at, part)| {
             let margin = if at == 0 { self.paint("2", time) } else { " ".repeat(time.len()) };
             margin + &self.paint(line.colour, &String::from_iter(part))
