@@ -239,15 +239,20 @@ fn only_the_slow_demo_writes_x_and_shows_its_value() {
         _ => None,
     }));
     assert_eq!(writes, [1, 2].map(|value| ("127.0.0.1:7102".to_owned(), Call::Write(value))));
-    assert!(console.draw(80, 24).contains("Write x=2 to n2, the leader of n1: waiting for a majority."));
+    assert!(console.draw(80, 24).contains("Write x=2 to n2 (which n1 follows): waiting for a majority."));
 
     console.tell(Body::Register(ActId(1), Call::Write(1), Ok(Some("1".into()))));
     let screen = console.draw(80, 24);
     assert!(
-        screen.contains("x=2 to n2, the leader of n1: waiting")
-            && screen.contains("x=1 to n2, the leader of n1: committed")
+        screen.contains("x=2 to n2 (which n1 follows): waiting")
+            && screen.contains("x=1 to n2 (which n1 follows): committed")
     );
 
+    console.status(NodeStatus { leader: 0, ..status(1) });
+    assert!(!console.keys("w").iter().any(|effect| matches!(effect, Effect::Register { .. })));
+    assert!(console.draw(80, 24).contains("Write x=3 to n1: refused, it knows no leader."));
+
+    console.status(status(1));
     console.model.read_only = true;
     assert!(!console.keys("w").iter().any(|effect| matches!(effect, Effect::Register { .. })));
 }

@@ -26,10 +26,10 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
     let node = selected(model, "write-x")?;
     let leader = node.live_status().and_then(|status| model.live.by_id(NodeId(status.leader)));
     let (receiver, api) = match leader {
-        Some(leader) if leader.id != node.id => (format!("{}, the leader of {}", leader.name, node.name), &leader.api),
+        Some(leader) if leader.id != node.id => (format!("{} (which {} follows)", leader.name, node.name), &leader.api),
         _ => (node.name.clone(), &node.api),
     };
-    let api = api.clone();
+    let (api, knows_leader) = (api.clone(), leader.is_some());
     let leading = leader.and_then(Node::live_status).filter(|status| status.role() == Role::Leader);
     let after = leading.map(|status| EntryId { term: Term(status.term), index: Index(status.last) });
     let register = model.register.get_or_insert_default();
@@ -37,6 +37,11 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
     let value = register.written;
     register.sent.extend(after.map(|after| SentWrite { value, after }));
     let act = begin(model, Request::Write { value, receiver, answer: None });
+    if !knows_leader {
+        // If the node learned of a leader while the write was under way, it would pass the write on, and repeat it while time stands.
+        answered(model, act, Call::Write(value), Err(ClientError::NotDone("it knows no leader".into())));
+        return Ok(Vec::new());
+    }
     Ok(vec![Effect::Register { act, api, call: Call::Write(value) }])
 }
 
