@@ -31,6 +31,8 @@ pub struct Palette {
     pub bad: Rgb,
     /// No term is green, yellow or red, because those colours report health.
     terms: [TermColours; TERM_COLOURS],
+    /// The fills of the terms among 256 colours. The nearest ones would be too much alike.
+    indexed_fills: [u8; TERM_COLOURS],
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +54,10 @@ pub fn term_place(term: u64) -> usize {
 impl Palette {
     pub fn term(&self, term: u64) -> TermColours {
         self.terms[term_place(term)]
+    }
+
+    pub fn indexed_fill(&self, term: u64) -> u8 {
+        self.indexed_fills[term_place(term)]
     }
 }
 
@@ -77,6 +83,7 @@ pub const DARK: Palette = Palette {
         term(0xb4c0d8, 0x566482),
         term(0x8f8cf0, 0x4a47a3),
     ],
+    indexed_fills: [25, 55, 30, 90, 60, 19],
 };
 
 pub const LIGHT: Palette = Palette {
@@ -101,6 +108,7 @@ pub const LIGHT: Palette = Palette {
         term(0x4c5a78, 0xcdd4e3),
         term(0x4540b8, 0xc8c6f6),
     ],
+    indexed_fills: [153, 183, 116, 219, 252, 147],
 };
 
 /// Sky blue, yellow and vermilion replace green, amber and red, after Okabe and Ito. Neighbouring terms differ in lightness too,
@@ -117,5 +125,6 @@ pub const COLOUR_BLIND: Palette = Palette {
         term(0xcc79a7, 0x642c4c),
         term(0x9adcf5, 0x3580a3),
     ],
+    indexed_fills: [18, 243, 23, 62, 53, 31],
     ..DARK
 };

@@ -273,6 +273,9 @@ impl Skin {
             (Fill::Uncommitted, Some(_)) => self.style(tone).patch(self.tint(tone, 16)),
             (Fill::Uncommitted, None) => Style::new().fg(self.ink(tone)),
             (Fill::JustCommitted, _) => self.solid(tone),
+            (Fill::Committed, Some(palette)) if self.colours < Colours::True => {
+                Style::new().fg(color(palette.bright)).bg(Color::Indexed(palette.indexed_fill(term)))
+            }
             (Fill::Committed, Some(palette)) => {
                 Style::new().fg(color(palette.bright)).bg(color(palette.term(term).fill))
             }
@@ -314,7 +317,8 @@ mod tests {
                     for (at, fill) in fills.into_iter().enumerate() {
                         assert!(fills[..at].iter().all(|other| look(term, *other) != look(term, fill)));
                     }
-                    let is_different = look(term, Fill::Committed) != look(term + 1, Fill::Committed);
+                    let is_different =
+                        (1..term).all(|other| look(term, Fill::Committed) != look(other, Fill::Committed));
                     assert!(is_different || theme == Theme::Mono, "{theme:?} {colours:?} {term}");
                 }
             }
