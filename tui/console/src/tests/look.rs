@@ -218,6 +218,15 @@ fn entry_on_stage(console: &mut TestConsole, run_ms: u64, slot: usize, index: u6
 }
 
 #[test]
+fn the_leader_is_never_drawn_behind_a_follower_whose_report_is_newer() {
+    let mut console = TestConsole::healthy();
+    console.status(wire::NodeStatus { at_ms: UNIX_MS + 1, commit: 1844, log_tail: log(1844, 7), ..status(1) });
+    let screen = console.draw(80, 24);
+    let leader = screen.lines().find(|row| row.contains("LEADER")).unwrap();
+    assert!(leader.contains("1844") && !leader.contains('·'), "{screen}");
+}
+
+#[test]
 fn a_commit_lights_up_for_600_ms() {
     let mut console = TestConsole::healthy();
     console.keys("v");

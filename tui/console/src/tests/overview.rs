@@ -175,6 +175,16 @@ fn a_new_problem_is_solid_for_a_second_and_leaves_the_selection_on_its_node() {
 }
 
 #[test]
+fn a_cut_comes_before_the_warnings_about_queues() {
+    let mut console = TestConsole::healthy();
+    let backlog = |queue: &str| wire::Problem { queue: queue.into(), ..Kind::Backlog.problem(2, "it grows") };
+    console.status(wire::NodeStatus { problems: ["a", "b", "c", "d"].map(backlog).into(), ..status(2) });
+    console.status(wire::NodeStatus { faults: vec![super::fixture::cut(1, 4)], ..status(5) });
+    let screen = console.draw(80, 24);
+    assert!(screen.starts_with(" ✗ 5 problems") && screen.lines().nth(1).unwrap().contains("H heals"), "{screen}");
+}
+
+#[test]
 fn a_single_burst_does_not_flatten_the_graph() {
     let mut console = TestConsole::healthy();
     let mut completed = 9_120;

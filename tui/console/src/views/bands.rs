@@ -102,16 +102,18 @@ impl Bands {
             let before = (start.saturating_sub(cells + 2)..=end.saturating_sub(cells)).rev();
             row.place(label, inside.chain([start, start + 1, start + 2]).chain(before), canvas);
         }
-        for band in self.elections.iter().rev() {
+        for (at, band) in self.elections.iter().enumerate().rev() {
             let mut label = Line::from(skin.span(band.tone, format!(" {} ", band.label)));
             if has_own_row {
                 label.push_span(Span::styled("election ", skin.shade(band.tone, 100)));
             }
             let cells = label.width() as u16;
             let Columns { start, end } = band.columns;
-            let further_left = (start.saturating_sub(2 * cells)..=start.saturating_sub(cells)).rev();
-            let near = [if has_own_row { end } else { start.saturating_sub(1) }];
-            row.place(label, near.into_iter().chain(further_left), canvas);
+            // Beyond the band of the previous election, the label would seem to belong to that one.
+            let leftmost = self.elections[..at].last().map_or(0, |previous| previous.columns.end);
+            let further_left = (start.saturating_sub(2 * cells).max(leftmost)..=start.saturating_sub(cells)).rev();
+            let near = if has_own_row { end } else { start.saturating_sub(1) };
+            row.place(label, [near].into_iter().chain(further_left), canvas);
         }
 
         let ticks = [4, 2].into_iter().find(|ticks| self.plot.width / ticks >= TICK_CELLS_MIN).unwrap_or(1);

@@ -71,8 +71,10 @@ impl<'a> Details<'a> {
                 let label = if at == 0 { format!(" {}", field.label) } else { String::new() };
                 let mut text = field.lines[at].clone();
                 if at + 1 == field.shown && field.shown < field.lines.len() {
-                    // The last row takes what fits of the rest, because indented JSON begins with a lone bracket.
-                    text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
+                    // Indented JSON has little in each line, so its last row takes what fits of the rest.
+                    if field.lines[0].starts_with(['{', '[']) {
+                        text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
+                    }
                     text = fit(&text, room.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
                 }
                 let label = skin.span(Tone::Dim, fit(&label, label_cells, false));

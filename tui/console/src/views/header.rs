@@ -166,7 +166,8 @@ fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
         // Before the first election, there was no quorum to lose.
         (if overview.term.0 == 0 { Tone::Plain } else { Tone::Bad }, format!(", needs {needed}"))
     } else if overview.network.has_spare_vote() {
-        (Tone::Plain, format!(", can lose {}", have.saturating_sub(needed).max(1)))
+        // With partial cuts, the leader may have no vote to spare although another node could take over.
+        (Tone::Plain, if have > needed { format!(", can lose {}", have - needed) } else { String::new() })
     } else {
         // A cluster of one or two nodes never has a vote to spare.
         (if have < of { Tone::Warn } else { Tone::Plain }, ", one more failure stops it".to_owned())

@@ -9,7 +9,7 @@ use crate::{
     world::{
         node::Node,
         overview::Overview,
-        replication::{difference, keeps_up, reference},
+        replication::{difference, keeps_up, log_ends, reference},
     },
 };
 
@@ -26,10 +26,11 @@ pub(super) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
     let (world, skin) = (model.shown(), &model.skin);
     let status = node.last_status()?;
     let conflicting = difference(world, overview, node)?.conflicting;
+    let (own_last, commit) = log_ends(world, overview, node)?;
     let first = world.first_index().0;
     let mut last = world.last_index().0;
     if keeps_up(world, overview, node) {
-        last = last.min(status.last.saturating_add(IN_FLIGHT_MAX));
+        last = last.min(own_last.saturating_add(IN_FLIGHT_MAX));
     }
 
     // A short log is all squares, and begins at the left.
@@ -50,7 +51,8 @@ pub(super) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
     let newest = reference(world, overview)?;
     let term_at = |index: u64| {
         let committed = || newest.log.term_at(Index(index)).filter(|_| index <= status.commit);
-        node.log.term_at(Index(index)).or_else(committed).map(|term| term.0)
+        let unreported = (index > status.last && index <= own_last).then_some(status.term);
+        node.log.term_at(Index(index)).or_else(committed).map(|term| term.0).or(unreported)
     };
     let span = |cell: usize| {
         let index = index_at(cell);
@@ -61,12 +63,12 @@ pub(super) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
                 log_cell::square(skin, 0, Fill::Conflicting)
             }
             _ if index > last => Span::raw(" "),
-            _ if index > status.last => Span::styled(skin.glyphs.missing, missing),
+            _ if index > own_last => Span::styled(skin.glyphs.missing, missing),
             // Without colours, the last digit of each term marks where it begins.
             Some(term) if is_new_term && skin.theme == Theme::Mono => Span::raw((term % 10).to_string()),
             Some(term) if cell < line_cells => Span::styled(skin.glyphs.gauge, skin.shade(Tone::Term(term), 80)),
             Some(term) => {
-                log_cell::square(skin, term, if index <= status.commit { Fill::Committed } else { Fill::Uncommitted })
+                log_cell::square(skin, term, if index <= commit { Fill::Committed } else { Fill::Uncommitted })
             }
             // No status has shown this entry, or a snapshot has replaced it.
             None => Span::styled(skin.glyphs.gauge, skin.faint()),

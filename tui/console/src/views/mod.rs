@@ -89,7 +89,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         rows(area, [Length(1), Length(tabs::height(model)), FILL, Length(1), Length(1)]);
     tabs::draw(model, canvas.part(tabs));
     tabs::draw_bar(model, canvas.part(bar));
-    let findings = (!model.is_teaching()).then(|| model.shown().problems());
+    let findings = (!model.is_teaching()).then(|| verdict::findings(model));
     header::draw(model, &overview, findings.as_deref(), canvas.part(top));
     let whole = tabs.union(body);
     // The graph of the overview has the tally in its title.
@@ -151,7 +151,7 @@ fn is_lit(model: &Model, node: &Node) -> bool {
 /// Draws the two facts that matter, and how much room is missing.
 fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
-    let findings = if model.is_teaching() { Vec::new() } else { world.problems() };
+    let findings = if model.is_teaching() { Vec::new() } else { verdict::findings(model) };
     let (tone, verdict) = verdict::verdict(model, overview, &findings);
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let leader = leader.map_or_else(|| "no leader in".to_owned(), |node| format!("{} leads", node.name));

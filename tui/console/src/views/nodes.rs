@@ -33,7 +33,7 @@ use crate::{
         node::{Conn, Disconnect, Node},
         order::{Order, most_important},
         overview::Overview,
-        replication::{Difference, difference},
+        replication::{Difference, difference, log_ends},
         status::{SLOW_MS, Status},
     },
 };
@@ -76,7 +76,7 @@ const NAME: Column = text("", 0, 2, |row| row.name());
 const ROLE: Column = text("role", 0, 8, |row| node_state::role(row.model, row.overview, row.slot));
 const TERM: Column = number("term", 0, 4, |row| row.term());
 const LOG_BAR: Column = text(LOG, 0, 8, |_| none());
-const COMMIT: Column = number("commit", 1, 6, |row| row.reported(|status| plain(grouped(status.commit))));
+const COMMIT: Column = number("commit", 1, 6, |row| row.commit());
 const TROUBLE: Column = text(STATE, 0, 7, |row| row.state());
 
 const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
@@ -266,6 +266,11 @@ impl Row<'_> {
 
     fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
         self.replica().map_or_else(none, cell)
+    }
+
+    fn commit(&self) -> Cell {
+        let ends = log_ends(self.model.shown(), self.overview, self.node).filter(|_| self.has_replica);
+        ends.map_or_else(none, |(_, commit)| plain(grouped(commit)))
     }
 
     fn replica(&self) -> Option<&Status> {

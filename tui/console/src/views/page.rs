@@ -24,6 +24,9 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         (*label, *tone, value.whole(skin.zone, model.shown().now.unix_ms))
     };
     let mut fields = Vec::from_iter(row.iter().flat_map(|row| &row.fields).map(whole));
+    if let Some(at) = fields.iter().position(|(label, ..)| *label == "error") {
+        fields[..=at].rotate_right(1);
+    }
     if let Some(filter) = model.filter() {
         for (label, _, lines) in &mut fields {
             *lines = Arc::new(

@@ -15,6 +15,13 @@ use crate::{
 
 const NAME_CELLS_MAX: usize = 10;
 
+/// Returns the problems with the red ones first, because a small screen shows only the first few.
+pub(super) fn findings(model: &Model) -> Vec<Finding> {
+    let (red, others): (Vec<_>, Vec<_>) =
+        model.shown().problems().into_iter().partition(|finding| tone(finding) == Tone::Bad);
+    [red, others].concat()
+}
+
 pub(super) fn chip(model: &Model, overview: &Overview, findings: Option<&[Finding]>) -> Span<'static> {
     let skin = &model.skin;
     let (tone, words) = verdict(model, overview, findings.unwrap_or_default());

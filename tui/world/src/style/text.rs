@@ -26,7 +26,11 @@ pub fn shorten(text: &str, cells: usize) -> String {
     }
     let ends = CLAUSE_STARTS.into_iter().flat_map(|start| text.match_indices(start)).map(|(end, _)| end);
     // A few words alone, such as the name before a colon, say too little.
-    let is_useful = |end: &usize| (cells * 2 / 5..=cells).contains(&width(&text[..*end]));
+    let is_useful = |end: &usize| {
+        let (kept, rest) = text.split_at(*end);
+        let ends_with_name = rest.starts_with(": ") && kept.contains([':', ';']);
+        (cells * 2 / 5..=cells).contains(&width(kept)) && !ends_with_name
+    };
     ends.filter(is_useful).max().map_or_else(|| fit(text, cells, false), |end| text[..end].to_owned())
 }
 
@@ -143,6 +147,11 @@ mod tests {
         let mut names = ["n10", "n2", "west-3", "n1", "east-12", "east-9"];
         names.sort_by_key(|name| natural(name));
         assert_eq!(names, ["east-9", "east-12", "n1", "n2", "n10", "west-3"]);
+    }
+
+    #[test]
+    fn a_shortened_sentence_does_not_end_with_the_name_of_its_subject() {
+        assert_eq!(shorten("resolved: n1: does not answer the leader", 28), "resolved: n1: does not answ~");
     }
 
     #[test]

@@ -110,6 +110,10 @@ impl World {
             (Some(leader), _) if !down.is_empty() => {
                 (Tone::Warn, format!("{down}{} leads term {}, and still has a majority.", leader.name, overview.term.0))
             }
+            (Some(leader), _) if self.members() == 1 => (
+                Tone::Plain,
+                format!("{} leads term {}. As the only node, it commits alone.", leader.name, overview.term.0),
+            ),
             (Some(leader), _) => {
                 let term = overview.term.0;
                 (

@@ -46,6 +46,18 @@ pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
     differs || is_beyond
 }
 
+/// Returns the last index and the commit index of a node.
+///
+/// The nodes report at different moments, so a follower's report may be ahead of the leader's. But whatever a follower has stored or
+/// committed came from the leader, which is therefore at least as far.
+pub fn log_ends(world: &World, overview: &Overview, node: &Node) -> Option<(u64, u64)> {
+    let status = node.last_status()?;
+    let is_leader = node.live() && overview.leader.and_then(|slot| world.node(slot)?.id) == Some(status.id());
+    let followers = world.nodes.iter().filter(|other| is_leader && keeps_up(world, overview, other));
+    let ends = followers.filter_map(Node::live_status).map(|other| (other.last, other.commit));
+    Some(ends.fold((status.last, status.commit), |own, other| (own.0.max(other.0), own.1.max(other.1))))
+}
+
 /// Whether a node is the leader, or follows it without an obstacle.
 pub fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
     let leader = overview.leader.and_then(|slot| world.node(slot));

@@ -63,6 +63,10 @@ impl World {
         match (open, cause) {
             (Some(open), Some(cause)) if open.cause == cause => {}
             (Some(open), Some(cause)) if now_ms.saturating_sub(open.from_ms) < PRELUDE_MS => open.cause = cause,
+            // Links also heal one by one, and the last few are not worth a band of their own.
+            (Some(open), None) if open.cause == Cause::Fault && now_ms.saturating_sub(open.from_ms) < PRELUDE_MS => {
+                seen.pop_back();
+            }
             (open, cause) => {
                 if let Some(open) = open {
                     open.until_ms = Some(now_ms);

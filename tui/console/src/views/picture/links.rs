@@ -31,6 +31,9 @@ const TRAIL_FADED_PERCENT: usize = 55;
 
 const NAME_CELLS: usize = 6;
 
+/// From this many messages on, their labels are shortened in a cluster of any size.
+const CROWD: usize = 5;
+
 /// A link between two cards that is drawn with or without a message on it.
 struct Standing {
     from: usize,
@@ -86,7 +89,7 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     for (state, route) in states.iter().zip(&routes) {
         add_mark(picture, state, route, &mut wires);
     }
-    let is_crowded = travelling.len() >= picture.nodes.len();
+    let is_crowded = travelling.len() >= picture.nodes.len().min(CROWD);
     let labels = Vec::from_iter(travelling.iter().map(|message| message.add_label(picture, is_crowded, &mut wires)));
     for (message, label) in travelling.iter().zip(labels) {
         let Some(label) = label else { continue };

@@ -18,7 +18,7 @@ const NAME_CELLS: usize = 9;
 const DETAILS_CELLS_MAX: usize = 100;
 
 /// Returns the tone and the words of the label on a link. Requests have the names of the Raft paper. Among many messages, a refusal
-/// has only one word.
+/// has only one word, and a successful reply has none.
 pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (Tone, String) {
     let (tone, words) = match (message.kind(), message.refusal()) {
         (MessageKind::PreVoteRequest, _) => (Tone::Dim, "PreVote"),
@@ -35,6 +35,7 @@ pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (
         (MessageKind::Append, _) if let Some(name) = entry_name(model, message) => return (Tone::Plain, name),
         (MessageKind::Append, _) if message.entries == 1 => (Tone::Plain, "1 entry"),
         (MessageKind::Append, _) => (Tone::Plain, "no entries"),
+        (MessageKind::AppendAccepted, _) if is_crowded => (Tone::Dim, ""),
         (MessageKind::AppendAccepted, _) => (Tone::Plain, "success"),
         (MessageKind::AppendRejected, _) => (Tone::Warn, "rejected"),
         (MessageKind::Heartbeat, _) => (Tone::Dim, "heartbeat"),

@@ -13,8 +13,8 @@ const SHADE_AT_EDGE: usize = 92;
 const EIGHTHS: usize = 8;
 
 /// A peak of more than this many times the usual high value is a burst. The scale then ends a little above the usual values.
-const BURST_FACTOR: f64 = 2.0;
-const HEADROOM_FACTOR: f64 = 1.4;
+const BURST_FACTOR: f64 = 1.5;
+const HEADROOM_FACTOR: f64 = 1.25;
 
 /// The usual high value is the one that this share of the values does not exceed.
 const USUAL_PERCENT: usize = 80;
