@@ -99,7 +99,10 @@ impl Banner {
             Colours::None if self.mood == Mood::Follows => ("1".into(), "1".into()),
             Colours::None => ("7".into(), "7".into()),
             Colours::Basic => (basic.into(), format!("7;{}", basic_code(palette::BASIC_TERMS[term_place(term)]))),
-            Colours::Indexed | Colours::True => (pair(text, fill), pair(palette.bright, palette.term(term).fill)),
+            Colours::Indexed => {
+                (pair(text, fill), format!("38;{};48;5;{}", code(palette.bright), palette.indexed_fill(term)))
+            }
+            Colours::True => (pair(text, fill), pair(palette.bright, palette.term(term).fill)),
         }
     }
 }
