@@ -75,7 +75,7 @@ use crate::{
 pub(crate) const FRAME: Duration = Duration::from_millis(33);
 
 /// Time between two frames while messages travel in the live picture, and in its small form in the overview.
-const PICTURE_FRAME: Duration = Duration::from_millis(45);
+const PICTURE_FRAME: Duration = Duration::from_millis(55);
 const SMALL_PICTURE_FRAME: Duration = Duration::from_millis(100);
 
 /// Shortest time between two frames that are drawn because of messages from nodes.
