@@ -2,21 +2,12 @@
 
 import re
 import sys
+import time
 from pathlib import Path
 
-import repository
 from programs import Programs, wait_for
-from screenshots import draw
-from terminal import SESSION, Terminal, opened
-
-# The arrow keys that lead from n1 to each node.
-ARROWS = {
-    "n1": [],
-    "n2": ["Right", "Right"],
-    "n3": ["Right", "Right", "Down"],
-    "n4": ["Left", "Left", "Down"],
-    "n5": ["Left", "Left"],
-}
+from screenshots import READING_TIME_S, capture
+from terminal import ROWS, SESSION, Terminal, opened
 
 
 def step_to(terminal: Terminal, pattern: str) -> re.Match[str]:
@@ -32,16 +23,16 @@ def step_to(terminal: Terminal, pattern: str) -> re.Match[str]:
 def main() -> None:
     with opened(Programs(Path(sys.argv[1]).resolve(), has_default_timing=True)) as terminal:
         terminal.enter("raftdeck --theme dark demo --slow; echo ended $?")
-        terminal.expect(r"(?s)(members\].*){5}")
+        terminal.expect(r"(?s)(members +2.*){5}")
         terminal.press("p")
-        leader = step_to(terminal, r"(n\d) LEADER")[1]
-        terminal.press("g", *ARROWS[leader], "x")
-        terminal.expect(f"{leader} STALE")
+        leader = int(step_to(terminal, r"n(\d) LEADER")[1])
+        terminal.press("v", "g", *["Down"] * (leader - 1), "v", "x")
+        terminal.expect(f"n{leader} stale leader")
         terminal.press("s")
         terminal.expect("stored on 1 of 5")
-        step_to(terminal, "wins T2")
-        screen = terminal.tmux("capture-pane", "-p", "-e", "-N", "-t", f"{SESSION}:")
-        (repository.ROOT / "docs/pictures/stopped-clock.svg").write_text(draw(screen))
+        step_to(terminal, "wins term 2")
+        time.sleep(READING_TIME_S)
+        capture(terminal, SESSION, ROWS, "stopped-clock")
         print(terminal.screen())
         terminal.press("p", "q")
         terminal.expect("ended 0")

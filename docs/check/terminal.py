@@ -55,6 +55,7 @@ def opened(programs: Programs) -> Iterator[Terminal]:
     with programs.home() as home:
         terminal = Terminal(programs, home)
         terminal.tmux("new-session", "-d", "-s", SESSION, "-x", str(COLUMNS), "-y", str(ROWS), SHELL)
+        terminal.tmux("set-environment", "-g", "COLORTERM", "truecolor")
         try:
             yield terminal
         finally:

@@ -1,8 +1,8 @@
 #!/bin/sh
 # Draws the pictures of the manual from a recording of a real cluster (made by record.sh), from lessons, and by following
-# the console's tutorial. That needs tmux, and a python3 with the packages of .ci/requirements.txt.
+# the console's tutorial. That needs tmux and python3.
 #
-#   cargo build --release --workspace && docs/pictures/make.sh
+#   cargo build --release --workspace --bins --examples && docs/pictures/make.sh
 set -eu
 cd "$(dirname "$0")"
 program=${RAFTDECK:-../../target/release/raftdeck}

@@ -43,5 +43,5 @@ call submit echo lost --node "$old" --queue mail || true
 wait "$recorder"
 touch "$dir/end"
 wait
-draw split 120x32
+draw split 120x40
 draw split-80x24 80x24

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Records real nodes in slow motion, and draws the pictures of the guide to faults. make.sh calls it in this folder.
+# Records real nodes in slow motion, and draws the README's film and the pictures of the guide to faults. make.sh calls it in this folder.
 set -eu
 dir=$(mktemp -d)
 unset TMUX
@@ -13,7 +13,7 @@ draw() {
   picture=$2.svg
   shift 2
   rm -f "$picture"
-  "$RAFTDECK" --config /dev/null --theme dark replay "$recording" --svg "$picture" --size 80x24 "$@"
+  "$RAFTDECK" --config /dev/null --theme dark replay "$recording" --svg "$picture" "$@"
 }
 
 call up --slow --enable-faults --bg
@@ -26,16 +26,23 @@ call submit echo second --node "$first"
 sleep 2
 call kill "$first"
 wait
-draw failover failover --at 600ms --for 13s
+draw failover failover --size 80x24 --at 600ms --for 13s
 
-call restart "$first"
+# In a new cluster without workers, the logs have only the entries that these pictures are about.
+call down --now
+rm -rf "${dir:?}"/*
+RAFTDECK_EXECUTOR_CONCURRENCY=0 "$RAFTDECK" --dir "$dir" up --slow --enable-faults --bg
 sleep 8
-second=$(leader)
-call record "$dir/split.jsonl" --for 18s &
+old=$(leader)
+follower=n5
+[ "$old" != n5 ] || follower=n4
+call record "$dir/split.jsonl" --for 21s &
+sleep 2
+call cut "$old,$follower" --for 13s
 sleep 1
-call cut "$first,$second" --for 12s
 # Its outcome is unknown, as intended.
-call submit echo third --node "$second" || true
+call submit echo lost --node "$old" || true
 wait
-draw split minority --at 11s
-draw split overwritten --at 17s
+draw split partition --size 120x40 --at 600ms --for 20s
+draw split minority --size 80x24 --at 13s
+draw split overwritten --size 80x24 --at 20s

@@ -23,6 +23,9 @@ const TEXT: u16 = 15;
 const BASE: u16 = 14;
 const MARGIN: u16 = 8;
 
+/// The width of a thin line. A line of one pixel vanishes in places when a page scales the picture down.
+const LINE: f64 = 1.4;
+
 /// The 16 colours for a theme that leaves them to the terminal.
 const SIXTEEN: [&str; 16] = [
     "#14181d", "#f0524f", "#5cbf5a", "#d9b43f", "#5b8def", "#c678dd", "#3fb8c4", "#c3c7cb", //
@@ -175,12 +178,12 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
 /// Returns the path of a line or a bar that fills this many cells from `left` on; none for text.
 fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
     // Rectangles: left, top, width and height.
-    const ACROSS: [f64; 4] = [0.0, 9.0, 9.0, 1.0];
-    const DOWN: [f64; 4] = [4.0, 0.0, 1.0, 18.0];
-    const TO_LEFT: [f64; 4] = [0.0, 9.0, 5.0, 1.0];
-    const TO_RIGHT: [f64; 4] = [4.0, 9.0, 5.0, 1.0];
-    const TO_TOP: [f64; 4] = [4.0, 0.0, 1.0, 10.0];
-    const TO_BOTTOM: [f64; 4] = [4.0, 9.0, 1.0, 9.0];
+    const ACROSS: [f64; 4] = [0.0, 9.0, 9.0, LINE];
+    const DOWN: [f64; 4] = [4.0, 0.0, LINE, 18.0];
+    const TO_LEFT: [f64; 4] = [0.0, 9.0, 4.0 + LINE, LINE];
+    const TO_RIGHT: [f64; 4] = [4.0, 9.0, 5.0, LINE];
+    const TO_TOP: [f64; 4] = [4.0, 0.0, LINE, 9.0 + LINE];
+    const TO_BOTTOM: [f64; 4] = [4.0, 9.0, LINE, 9.0];
     let (wide, high) = (f64::from(CELL.0), f64::from(CELL.1));
     let rectangles = match symbol.chars().next()? {
         '─' => vec![ACROSS],
@@ -202,8 +205,8 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
         '┓' => vec![[0.0, 8.0, 6.0, 3.0], [3.0, 8.0, 3.0, 10.0]],
         '┗' => vec![[3.0, 8.0, 6.0, 3.0], [3.0, 0.0, 3.0, 11.0]],
         '┛' => vec![[0.0, 8.0, 6.0, 3.0], [3.0, 0.0, 3.0, 11.0]],
-        '╌' => vec![[2.0, 9.0, 5.0, 1.0]],
-        '╎' => vec![[4.0, 2.0, 1.0, 5.0], [4.0, 11.0, 1.0, 5.0]],
+        '╌' => vec![[2.0, 9.0, 5.0, LINE]],
+        '╎' => vec![[4.0, 2.0, LINE, 5.0], [4.0, 11.0, LINE, 5.0]],
         // Each bit of a Braille character is a dot at one of these places.
         braille @ '\u{2801}'..='\u{28ff}' => {
             let dots = [(1, 1), (1, 6), (1, 10), (6, 1), (6, 6), (6, 10), (1, 15), (6, 15)].into_iter().enumerate();
@@ -270,8 +273,8 @@ mod tests {
 
     #[test]
     fn line_and_block_characters_are_drawn_up_to_the_edges_of_their_cells() {
-        assert_eq!(shape("─", 9, 2).unwrap(), "M9 9h18v1h-18z");
-        assert_eq!(shape("│", 0, 1).unwrap(), "M4 0h1v18h-1z");
+        assert_eq!(shape("─", 9, 2).unwrap(), "M9 9h18v1.4h-18z");
+        assert_eq!(shape("│", 0, 1).unwrap(), "M4 0h1.4v18h-1.4z");
         assert_eq!(shape("▄", 0, 1).unwrap(), "M0 9h9v9h-9z");
         assert_eq!(shape("▀", 0, 1).unwrap(), "M0 0h9v9h-9z");
         assert_eq!(shape("x", 0, 1), None);
