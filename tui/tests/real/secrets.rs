@@ -138,7 +138,7 @@ fn record_keys(cluster: &Cluster) -> String {
     let Some(terminal) = Terminal::open("secrets", (120, 40)) else { return String::new() };
     let directory = tempfile::tempdir().unwrap();
     terminal.run(&format!("cd {}; {}", directory.path().display(), console(cluster, "")));
-    terminal.until("a leader", |screen| screen.contains("leader"));
+    terminal.until("a leader", |screen| screen.contains("leads term"));
     terminal.keys(&["R", "9"]);
     let text = block_for("recorded keys", TIMEOUT, || wanted(read_files(directory.path()), |text| text.contains(KEY)));
     let file = fs::read_dir(&directory).unwrap().next().unwrap().unwrap();
