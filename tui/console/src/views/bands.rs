@@ -14,6 +14,7 @@ use crate::{
 /// The least distance between two times on the axis.
 const TICK_CELLS_MIN: u16 = 20;
 
+#[derive(Clone)]
 struct Band {
     columns: Columns<u16>,
     tone: Tone,
@@ -50,7 +51,10 @@ impl Bands {
             }),
             _ => None,
         });
-        Bands { plot, range, faults: faults.collect(), elections: elections.collect() }
+        // Of several elections in one column, only the newest can be seen.
+        let elections = Vec::from_iter(elections);
+        let visible = elections.chunk_by(|a, b| a.columns == b.columns).filter_map(<[Band]>::last);
+        Bands { plot, range, faults: faults.collect(), elections: visible.cloned().collect() }
     }
 
     fn area(&self, band: &Band) -> Rect {
