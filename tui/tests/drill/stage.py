@@ -152,7 +152,7 @@ class Stage(Cluster):
             Path(folder, f"{self.name}.ansi").write_text(self.tmux("capture-pane", "-e", "-p", "-N"))
 
     def recovers(self):
-        self.shows(r"\A(.*\n ✓ |.*)no problems")
+        self.shows(r"\A ✓ No problems")
 
     def repeat(self, action, pause):
         """Repeats an action in the background, until the returned event is set."""

@@ -62,7 +62,7 @@ def test_partition(stage):
     stage.start()
     node = stage.leader()
     stage.run("cut", node)
-    stage.names("cluster", f"injected: cut {node}")
+    stage.names(node, r"cut off \(injected\)")
     stage.follow_remedy()
     stage.recovers()
 
@@ -182,7 +182,7 @@ def test_console_without_a_certificate(stage):
     stage.start('[tls]\ncertificates = "certs"\n')
     stage.target = ["--connect", stage.addresses()]
     stage.open_console()
-    stage.shows("access refused")
+    stage.shows("Access refused")
     stage.shows("certificate")
 
 
