@@ -149,3 +149,73 @@ tests:
         exp_alerts:
           - exp_labels: { job: far, instance: n1, cause: slow_link, severity: warning, member: n3, to: n3 }
             exp_annotations: { summary: The link to n3 is slow }
+
+  - name: the warning still fires while the critical alert of the same outage is pending
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="backlog",severity="warning",queue="mail"}', values: 1x5 stale }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="backlog",severity="critical",queue="mail"}', values: _x6 1x5 stale }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RaftdeckJobsWait
+        exp_alerts:
+          - &backlog_warning
+            exp_labels: { job: pods, cluster: shop, cause: backlog, severity: warning, queue: mail }
+            exp_annotations: &backlog { summary: "Queue mail does not keep up: backlog", description: "`raftdeck status` has the remedy." }
+      - eval_time: 7m
+        alertname: RaftdeckJobsWait
+        exp_alerts:
+          - *backlog_warning
+          - &backlog_critical
+            exp_labels: { job: pods, cluster: shop, cause: backlog, severity: critical, queue: mail }
+            exp_annotations: *backlog
+      - { eval_time: 9m, alertname: RaftdeckJobsWait, exp_alerts: [*backlog_critical] }
+      - { eval_time: 15m, alertname: RaftdeckJobsWait }
+
+  - name: a missed scrape resolves no alert
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="pods",instance="n1",cluster="shop"}', values: 1x5 stale 1x10 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="backlog",severity="critical",queue="mail"}', values: 1x5 stale 1x10 }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="slow_disk",severity="warning",member="n1"}', values: 1x5 stale 1x10 }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: RaftdeckJobsWait, exp_alerts: [*backlog_critical] }
+      - { eval_time: 7m, alertname: RaftdeckJobsWait, exp_alerts: [*backlog_critical] }
+      - eval_time: 6m
+        alertname: RaftdeckDiskIsSlow
+        exp_alerts:
+          - exp_labels: { job: pods, instance: n1, cause: slow_disk, severity: warning, member: n1 }
+            exp_annotations: { summary: The disk of n1 is slow, description: Each request waits for the disks of a majority. }
+
+  - name: the alert of the old leader fires until that of the new leader does
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="silent",member="n3",group="2"}', values: 1x14 stale }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n2",cause="silent",member="n3",group="2"}', values: _x16 1x20 }
+    promql_expr_test:
+      - expr: min_over_time((count(ALERTS{alertname="RaftdeckGroupLacksAReplica",alertstate="firing"}) or vector(0))[20m:1m])
+        eval_time: 32m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: min_over_time((count(ALERTS{alertname="RaftdeckNodeIsDown",alertstate="firing"}) or vector(0))[20m:1m])
+        eval_time: 32m
+        exp_samples: [{ labels: "{}", value: 1 }]
+
+  - name: an expired certificate is critical
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="certificate_expires",severity="warning",member="n1"}', values: 1x5 stale }
+      - { series: 'raftdeck_problem_active{job="pods",instance="n1",cause="certificate_expires",severity="critical",member="n1"}', values: _x6 1x10 }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RaftdeckCertificateExpires
+        exp_alerts:
+          - exp_labels: { job: pods, instance: n1, cause: certificate_expires, severity: warning, member: n1 }
+            exp_annotations:
+              summary: The certificate of n1 expires soon
+              description: &renew "`raftdeck cert renew` makes a new one. Nodes read it without a restart."
+      - eval_time: 10m
+        alertname: RaftdeckCertificateExpires
+        exp_alerts:
+          - exp_labels: { job: pods, instance: n1, cause: certificate_expires, severity: critical, member: n1 }
+            exp_annotations: { summary: "The certificate of n1 has expired, and no client can connect", description: *renew }

@@ -2,6 +2,9 @@
 # `promtool test rules config/monitoring/alerts.test.yaml` tests some.
 #
 # The nodes find the problems, see docs/reference/problems.md. These rules only report them, except for the first alert.
+#
+# `keep_firing_for` needs Prometheus 2.42. Without it, a missed scrape would resolve an alert. So would a new severity, cause or
+# leader, because new labels start a new alert. Where that can happen, it is longer than `for`, so that the two alerts overlap.
 groups:
   - name: raftdeck
     rules:
@@ -40,6 +43,7 @@ groups:
           unless on (job, namespace, cluster, exported_cluster)
           (raftdeck_server_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
         for: 30s
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: No node knows a leader
@@ -52,6 +56,7 @@ groups:
           unless on (job, namespace, cluster, exported_cluster, group)
           (raftdeck_group_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
         for: 30s
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: "Group {{ $labels.group }} has no leader"
@@ -60,6 +65,7 @@ groups:
       - alert: RaftdeckNodeIsCutOff
         expr: group without (group) (raftdeck_problem_active{cause="cut_off"})
         for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} knows no leader"
@@ -67,6 +73,7 @@ groups:
       - alert: RaftdeckQuorumAtRisk
         expr: raftdeck_problem_active{cause="quorum_at_risk"}
         for: 1m
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: One more failure stops the cluster, or one of its groups
@@ -75,6 +82,7 @@ groups:
       - alert: RaftdeckGroupLacksAReplica
         expr: raftdeck_problem_active{cause="silent", group!=""}
         for: 10m
+        keep_firing_for: 12m
         labels: { severity: warning }
         annotations:
           summary: "A lost replica of group {{ $labels.group }} was not replaced"
@@ -84,12 +92,14 @@ groups:
         expr: >-
           label_replace(group without (cause, group) (raftdeck_problem_active{cause=~"closed_port|no_answer|silent"}), "to", "$1", "member", "(.*)")
         for: 2m
+        keep_firing_for: 4m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not reach {{ $labels.to }}"
 
       - alert: RaftdeckLeaderChangesOften
         expr: raftdeck_problem_active{cause="frequent_elections"}
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: The leader changes often
@@ -98,6 +108,7 @@ groups:
       - alert: RaftdeckLosesOperations
         expr: raftdeck_problem_active{cause="unknown_outcomes"}
         for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: Clients often do not learn whether their requests were done
@@ -105,6 +116,7 @@ groups:
       - alert: RaftdeckDiskIsSlow
         expr: raftdeck_problem_active{cause="slow_disk"}
         for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow"
@@ -114,6 +126,7 @@ groups:
         expr: >-
           label_replace(raftdeck_problem_active{cause="slow_link"}, "to", "$1", "member", "(.*)")
         for: 5m
+        keep_firing_for: 7m
         labels: { severity: warning }
         annotations:
           summary: "The link to {{ $labels.to }} is slow"
@@ -121,6 +134,7 @@ groups:
       - alert: RaftdeckDiskWillFill
         expr: raftdeck_problem_active{cause="disk_filling"}
         for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} will be low on disk space"
@@ -128,14 +142,16 @@ groups:
 
       - alert: RaftdeckDiskIsFilling
         expr: raftdeck_problem_active{cause="low_disk"}
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is low on disk space"
-          description: If a majority of the nodes is, submits are refused. `raftdeck purge --state completed` deletes completed jobs.
+          description: If a majority of the nodes is, submits are refused. Delete what fills the disk, or enlarge it.
 
       - alert: RaftdeckMemoryIsFilling
         expr: raftdeck_problem_active{cause="memory"}
         for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: Jobs and keys are filling their memory
@@ -144,6 +160,7 @@ groups:
       - alert: RaftdeckDiskLostData
         expr: raftdeck_problem_active{cause="resyncing"}
         for: 10m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has lost data, and has not been resynced for 10 minutes"
@@ -151,20 +168,24 @@ groups:
       - alert: RaftdeckClockIsWrong
         expr: raftdeck_problem_active{cause="clock_skew"}
         for: 5m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong; the node does not lead"
 
       - alert: RaftdeckCertificateExpires
         expr: raftdeck_problem_active{cause="certificate_expires"}
-        labels: { severity: warning }
+        keep_firing_for: 2m
         annotations:
-          summary: "The certificate of {{ $labels.member }}{{ $labels.user }} expires soon"
+          summary: >-
+            The certificate of {{ $labels.member }}{{ $labels.user }}
+            {{ if eq $labels.severity "critical" }}has expired, and no client can connect{{ else }}expires soon{{ end }}
           description: "`raftdeck cert renew` makes a new one. Nodes read it without a restart."
 
       - alert: RaftdeckBackupIsOverdue
         expr: group by (job, namespace, cluster, exported_cluster) (raftdeck:problem{cause="backup_overdue"})
         for: 5m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: No complete backup in the last 26 hours
@@ -172,6 +193,7 @@ groups:
       - alert: RaftdeckFaultInjected
         expr: raftdeck_problem_active{cause="fault_injected"}
         for: 10m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has injected faults; `raftdeck heal` ends them"
@@ -179,6 +201,7 @@ groups:
       - alert: RaftdeckJobsWait
         expr: raftdeck:problem{cause=~"no_worker|job_stuck|jobs_snoozed|paused|throttled|held_by_keys|backlog|queue_full"}
         for: 1m
+        keep_firing_for: 2m
         annotations:
           summary: "Queue {{ $labels.queue }} does not keep up: {{ $labels.cause }}"
           description: "`raftdeck status` has the remedy."
@@ -186,6 +209,7 @@ groups:
       - alert: RaftdeckJobsFail
         expr: raftdeck:problem{cause=~"handler_failing|jobs_discarded|worker_failing|worker_lost|poison_job|schedule_failing"}
         for: 1m
+        keep_firing_for: 2m
         annotations:
           summary: "Jobs of {{ $labels.handler }} in queue {{ $labels.queue }} fail: {{ $labels.cause }}"
           description: "`raftdeck status` has the remedy."
@@ -198,6 +222,7 @@ groups:
           cause!~"disk_filling|low_disk|memory|resyncing|clock_skew|certificate_expires|backup_overdue|fault_injected"}
           or raftdeck:problem{cause="near_limit"}
         for: 1m
+        keep_firing_for: 2m
         annotations:
           summary: "{{ $labels.member }}{{ $labels.user }}{{ $labels.queue }}: {{ $labels.cause }}"
           description: "`raftdeck status` has the remedy."
