@@ -95,6 +95,8 @@ pub enum Feature {
     CompressedPayloads,
     /// Replacing a setting keeps the state of the fields that did not change: the used part of a rate, and the missed times of a schedule.
     NarrowChanges,
+    /// Running a schedule by hand retries the job that blocks it during its backoff.
+    RunRetries,
 }
 
 impl Feature {
@@ -129,7 +131,7 @@ impl Feature {
             | Feature::RetentionBytes
             | Feature::Hold
             | Feature::CompressedPayloads => LogFormat(7),
-            Feature::NarrowChanges => LogFormat(8),
+            Feature::NarrowChanges | Feature::RunRetries => LogFormat(8),
         }
     }
 }

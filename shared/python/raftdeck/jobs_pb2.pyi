@@ -876,7 +876,7 @@ class SchedulesReply(_message.Message):
     def __init__(self, schedules: _Optional[_Iterable[_Union[ScheduleStatus, _Mapping]]] = ..., applied: _Optional[int] = ...) -> None: ...
 
 class ScheduleStatus(_message.Message):
-    __slots__ = ("schedule", "next_ms", "paused", "last_job", "history", "last_state", "last_error", "last_attempt", "upcoming_ms", "last_superseded")
+    __slots__ = ("schedule", "next_ms", "paused", "last_job", "history", "last_state", "last_error", "last_attempt", "upcoming_ms", "last_superseded", "run_retries_last")
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     NEXT_MS_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
@@ -887,6 +887,7 @@ class ScheduleStatus(_message.Message):
     LAST_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     UPCOMING_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_SUPERSEDED_FIELD_NUMBER: _ClassVar[int]
+    RUN_RETRIES_LAST_FIELD_NUMBER: _ClassVar[int]
     schedule: Schedule
     next_ms: int
     paused: str
@@ -897,7 +898,8 @@ class ScheduleStatus(_message.Message):
     last_attempt: int
     upcoming_ms: _containers.RepeatedScalarFieldContainer[int]
     last_superseded: bool
-    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., next_ms: _Optional[int] = ..., paused: _Optional[str] = ..., last_job: _Optional[int] = ..., history: _Optional[_Iterable[_Union[ScheduleFire, _Mapping]]] = ..., last_state: _Optional[_Union[JobState, str]] = ..., last_error: _Optional[str] = ..., last_attempt: _Optional[int] = ..., upcoming_ms: _Optional[_Iterable[int]] = ..., last_superseded: _Optional[bool] = ...) -> None: ...
+    run_retries_last: bool
+    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., next_ms: _Optional[int] = ..., paused: _Optional[str] = ..., last_job: _Optional[int] = ..., history: _Optional[_Iterable[_Union[ScheduleFire, _Mapping]]] = ..., last_state: _Optional[_Union[JobState, str]] = ..., last_error: _Optional[str] = ..., last_attempt: _Optional[int] = ..., upcoming_ms: _Optional[_Iterable[int]] = ..., last_superseded: _Optional[bool] = ..., run_retries_last: _Optional[bool] = ...) -> None: ...
 
 class ScheduleFire(_message.Message):
     __slots__ = ("scheduled_at_ms", "job", "skipped")

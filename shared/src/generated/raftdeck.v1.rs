@@ -1580,7 +1580,7 @@ pub struct ChangeScheduleRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
     pub session: ::core::option::Option<SessionCall>,
-    /// instead of a change: runs it now, even if it is paused; refused if that run would be skipped
+    /// instead of a change: runs it now, even if it is paused, or retries the job whose backoff blocks it; refused if that run would be skipped
     #[prost(bool, tag = "7")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub run: bool,
@@ -1630,7 +1630,7 @@ pub struct ScheduleReply {
     pub submitted: u64,
     #[prost(uint64, tag = "4")]
     pub index: u64,
-    /// the job that a run submitted
+    /// the job that a run submitted or, if `submitted` is 0, retried
     #[prost(uint64, optional, tag = "5")]
     pub job: ::core::option::Option<u64>,
 }
@@ -1678,6 +1678,9 @@ pub struct ScheduleStatus {
     /// the last job has a replaced definition, and the next run cancels it
     #[prost(bool, tag = "10")]
     pub last_superseded: bool,
+    /// the last job blocks the schedule during its backoff, so `run` would retry that job
+    #[prost(bool, tag = "11")]
+    pub run_retries_last: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleFire {

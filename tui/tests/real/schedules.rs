@@ -37,7 +37,9 @@ async fn a_paused_schedule_is_tried_corrected_and_tried_again() {
     cluster.run("schedule pause s");
     assert_eq!(cluster.run("schedule run s").trim(), "schedule s: submitted job 1");
     cluster.until("schedule list", "job 1 is retryable").await;
-    assert!(cluster.call(&["schedule", "run", "s"]).err.contains("its job 1 is retryable"));
+    assert!(cluster.run("schedule run s --dry-run").contains("job 1 is retried now"));
+    assert_eq!(cluster.run("schedule run s").trim(), "schedule s: retried job 1");
+    cluster.until("schedule list", "job 1 is retryable (attempt 2").await;
     assert!(cluster.run("schedule add s echo --merge").contains("the next run cancels job 1"));
     assert!(cluster.run("schedule run s --json").contains(r#""job":2"#));
     assert!(cluster.until("job 2", "completed").await.contains("hello"));

@@ -158,6 +158,8 @@ pub enum Reply {
     ShareSet(Result<(), TooManyShares>),
     Freed(Freed),
     ScheduleRan(Result<RunOutcome, RunRefusal>),
+    /// A manual run has retried the job that blocked it, and has submitted none.
+    ScheduleRetried(RunOutcome),
 }
 
 impl Reply {
@@ -194,6 +196,7 @@ impl Reply {
             | Self::Ticked { .. }
             | Self::SessionOpened { .. }
             | Self::Freed(_)
+            | Self::ScheduleRetried(_)
             | Self::Reserved
             | Self::Delivered
             | Self::Purged { .. }
@@ -304,7 +307,7 @@ impl Op {
             Op::Release(request) => Reply::Released(request.apply(jobs, at, events)),
             Op::SetSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
             Op::ChangeSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
-            Op::RunSchedule(request) => Reply::ScheduleRan(request.apply(jobs, at, events)),
+            Op::RunSchedule(request) => request.apply(jobs, at, events),
             Op::DeliverResults(request) => {
                 request.apply(jobs, at, events);
                 Reply::Delivered

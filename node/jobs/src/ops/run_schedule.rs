@@ -1,15 +1,17 @@
 //! Run a schedule now, even a paused one. The run follows the overlap policy, enters the history, and moves no other time.
+//!
+//! If the last job blocks the run while it waits in its backoff, that job is retried in place of a new run.
 
-use raftdeck_machine::At;
+use raftdeck_machine::{At, Feature};
 use raftdeck_types::{
     JobId, JobState, Name, Subject,
     validation::{Invalid, name},
 };
 use serde::{Deserialize, Serialize};
 
-use super::{SubmitRefusal, job_op::JobOp};
+use super::{Reply, SubmitRefusal, job_op::JobOp};
 use crate::{
-    JobOption, Schedule, Until,
+    JobOption, Overlap, Schedule, Until,
     job::event::{JobEvent, JobSpan},
     state::{
         Jobs,
@@ -45,7 +47,7 @@ pub enum RunRefusal {
 }
 
 impl JobOp for RunSchedule {
-    type Reply = Result<RunOutcome, RunRefusal>;
+    type Reply = Reply;
 
     fn describe(&self) -> String {
         format!("run schedule {}", self.name)
@@ -60,16 +62,40 @@ impl JobOp for RunSchedule {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        if let Some(job) = jobs.job_retried_by_run(&self.name) {
+            jobs.change(job, at, |job| job.retry(at));
+            events.push(JobEvent::Retried { job });
+            let next_ms = jobs.schedule(&self.name).and_then(|(_, state)| state.next_ms);
+            return Reply::ScheduleRetried(RunOutcome { job, next_ms });
+        }
         let outcome = jobs.run_schedule(&self.name, at);
         match &outcome {
             Ok(run) => events.extend(JobSpan::of([run.job]).map(|jobs| JobEvent::Submitted { jobs })),
             Err(refusal) => events.push(JobEvent::Refused { reason: refusal.to_string() }),
         }
-        outcome
+        Reply::ScheduleRan(outcome)
     }
 }
 
 impl Jobs {
+    /// Returns the job that a manual run would retry: the last one of the schedule, if it blocks the run while it waits in its backoff.
+    ///
+    /// A job of a replaced definition is not retried, because the run supersedes it.
+    pub fn job_retried_by_run(&self, name: &str) -> Option<JobId> {
+        let (schedule, state) = self.schedule(name)?;
+        if !self.format.has(Feature::RunRetries) || state.is_last_job_outdated {
+            return None;
+        }
+        let last = self.live.get(&state.last_job?)?;
+        let holds_unique_key = last.options.unique().is_some_and(|unique| unique.until == Until::Finished);
+        let blocks = match schedule.overlap {
+            Overlap::Skip => true,
+            Overlap::Allow => holds_unique_key || last.options.key().is_some(),
+            Overlap::Cancel => false,
+        };
+        (blocks && last.state == JobState::Retryable).then_some(last.id)
+    }
+
     fn run_schedule(&mut self, name: &Name, at: At) -> Result<RunOutcome, RunRefusal> {
         let unknown = || RunRefusal::Unknown { name: name.clone() };
         let (schedule, state) = self.schedule(name).ok_or_else(unknown)?;

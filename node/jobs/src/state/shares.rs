@@ -110,7 +110,7 @@ impl Jobs {
             Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
             }
-            Op::RunSchedule(run) => {
+            Op::RunSchedule(run) if self.job_retried_by_run(&run.name).is_none() => {
                 let adds_job = self.superseded_job(&run.name).is_none();
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, &run.name)?, adds_job.into())
             }

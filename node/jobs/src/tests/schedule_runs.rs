@@ -109,7 +109,42 @@ fn a_job_of_the_present_definition_still_prevents_overlap() {
     set(&mut log, &schedule, "wrong again");
     next_time(&mut log);
     fail_next_job(&mut log);
-    assert_eq!(run(&mut log), Err(RunRefusal::Overlapped { job: JobId(2), state: JobState::Retryable }));
+    assert_eq!(next_time(&mut log), Fire::Overlapped);
+}
+
+#[test]
+fn a_manual_run_retries_the_job_that_blocks_it_in_its_backoff() {
+    for schedule in [
+        every_5s(Overlap::Skip),
+        Schedule { catch_up: CatchUp::All, ..every_5s(Overlap::Skip) },
+        with_option(Overlap::Allow, unique(Until::Finished)),
+        with_option(Overlap::Allow, JobOption::Key("k".into())),
+    ] {
+        let mut log = failing(newest(), &schedule);
+        let reply = log.apply(Op::RunSchedule(RunSchedule { name: "s".into() }));
+        assert_eq!(reply.refusal(), None, "{schedule:?}");
+        assert_eq!(log.history_of(JobId(1)).last(), Some(&"retried"));
+        assert_eq!((log.jobs().live_count(), log.jobs().schedule_history("s").count()), (1, 1));
+        assert_eq!(log.claim().job, JobId(1));
+    }
+}
+
+#[test]
+fn a_manual_run_retries_no_job_that_does_not_block_it() {
+    for (overlap, state) in [(Overlap::Allow, JobState::Retryable), (Overlap::Cancel, JobState::Cancelled)] {
+        let mut log = failing(newest(), &every_5s(overlap));
+        assert_eq!((run(&mut log), log.state(JobId(1))), (Ok(JobId(2)), state));
+    }
+}
+
+#[test]
+fn a_log_of_format_7_refuses_a_run_behind_a_job_in_its_backoff() {
+    let mut log = TestLog::new();
+    let table = log.machine.tables().into_iter().find(|table| table.schema().table == "log_format").unwrap();
+    table.load(Key::Number(1), &encode_record(&LogFormat(7))).unwrap();
+    log.upgrade();
+    let mut log = failing(log, &every_5s(Overlap::Skip));
+    assert_eq!(run(&mut log), Err(RunRefusal::Overlapped { job: JobId(1), state: JobState::Retryable }));
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Claim, Failure, Failures, Fire, HistoryKind, JobId, JobState, Jobs, Op, Overlap, Reply, RunRefusal, RunSchedule,
+    Claim, Failure, Failures, Fire, HistoryKind, JobId, JobState, Jobs, Op, Overlap, Reply, RunOutcome, RunRefusal,
+    RunSchedule,
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -53,7 +54,8 @@ impl Corrections {
         match &applied.reply {
             Reply::Scheduled(Ok(outcome)) if outcome.changed => _ = self.replacements.insert(index),
             Reply::ScheduleRan(Ok(run)) => self.last_run = Some((index, run.job)),
-            Reply::ScheduleRan(Err(RunRefusal::Overlapped { job, state: JobState::Retryable })) => {
+            Reply::ScheduleRan(Err(RunRefusal::Overlapped { job, state: JobState::Retryable }))
+            | Reply::ScheduleRetried(RunOutcome { job, .. }) => {
                 let replaced = self.replacements.range(..index).next_back();
                 if self.submitted.get(job).zip(replaced).is_some_and(|(submitted, replaced)| submitted < replaced) {
                     let invariant = "a job in backoff from a replaced definition blocks no run";

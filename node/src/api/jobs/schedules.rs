@@ -95,6 +95,7 @@ impl Serve for wire::ChangeScheduleRequest {
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
         match reply {
             Reply::ScheduleRan(outcome) => run_reply(index, outcome),
+            Reply::ScheduleRetried(run) => Ok(wire::ScheduleReply { submitted: 0, ..run_reply(index, Ok(run))? }),
             reply => schedule_reply(index, reply),
         }
     }
@@ -236,6 +237,7 @@ fn to_wire(jobs: &Jobs, name: &str, schedule: &Schedule, state: &ScheduleState) 
         paused: state.paused.clone(),
         last_job: state.last_job.map(|job| job.0),
         last_superseded: jobs.superseded_job(name).is_some(),
+        run_retries_last: jobs.job_retried_by_run(name).is_some(),
         ..wire::ScheduleStatus::default()
     }
 }

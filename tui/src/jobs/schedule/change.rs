@@ -186,7 +186,8 @@ impl Change for Run {
     async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let request = ChangeScheduleRequest { name: self.name.clone(), run: true, ..Default::default() };
         let reply = send(context, shown, request).await?;
-        done(&self.name, &reply, &format!("submitted job {}", reply.job()), &context.out)?;
+        let verb = if reply.submitted == 0 { "retried" } else { "submitted" };
+        done(&self.name, &reply, &format!("{verb} job {}", reply.job()), &context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -206,6 +207,7 @@ fn effect_of_run(status: &wire::ScheduleStatus) -> String {
     let last = status.last_job();
     match states::from_number(status.last_state).filter(|state| !state.is_final()) {
         Some(_) if status.last_superseded => format!("job {last} is cancelled, and a new one is submitted"),
+        Some(_) if status.run_retries_last => format!("job {last} is retried now, and no new one is submitted"),
         Some(state) => format!("job {last} is still {state}, so --overlap {overlap} applies to the new run"),
         None => "one job is submitted; the next times stay".into(),
     }
