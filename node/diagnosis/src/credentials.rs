@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftdeck_jobs::user_of_worker;
 use raftdeck_shared::wire::{Problem, ProblemChange};
 
 use crate::Kind;
@@ -25,6 +26,18 @@ const REFUSAL_PAUSE_MS_MAX: u64 = 15 * MINUTE_MS;
 const USERS_MAX: usize = 2_000;
 const CREDENTIALS_PER_USER_MAX: usize = 8;
 const REPORTED_MAX: usize = 25;
+
+/// Adds the reason to the problem of a queue whose worker is missing because its user is disabled.
+pub fn name_disabled_users(problems: &mut [Problem], is_disabled: impl Fn(&str) -> bool) {
+    for problem in problems.iter_mut().filter(|problem| Kind::of(problem) == Kind::NoWorker) {
+        let Some(user) = user_of_worker(&problem.worker).filter(|user| is_disabled(user)) else { continue };
+        let reason = format!("; user {user} is disabled");
+        // A rule may continue a problem of the previous round.
+        if !problem.detail.ends_with(&reason) {
+            problem.detail += &reason;
+        }
+    }
+}
 
 /// The credentials of one user differ in their expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,6 +133,11 @@ impl Credentials {
         {
             user.inherited = (!change.ended).then(|| problem.clone());
         }
+    }
+
+    /// A disabled user is refused on purpose, so its credentials raise no problem.
+    pub fn forget_disabled_users(&mut self, is_disabled: impl Fn(&str) -> bool) {
+        self.0.retain(|name, _| !is_disabled(name));
     }
 
     /// Forgets what is over, and returns at most one problem for each user. `locked_out` has the users whose last certificate has expired.

@@ -1,5 +1,7 @@
 //! The kinds of problems, each with its name, its severity and its remedy.
 
+use std::cmp::Reverse;
+
 use raftdeck_shared::wire::{Problem, ProblemCause};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +26,20 @@ impl Severity {
             Severity::Warning => "warning",
             Severity::Critical => "critical",
         }
+    }
+}
+
+/// Orders the explanations of one incident. The greatest is the worst: the most severe, and then the one that is listed first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rank(Severity, Reverse<Kind>);
+
+impl Rank {
+    pub fn new(severity: Severity, kind: Kind) -> Rank {
+        Rank(severity, Reverse(kind))
+    }
+
+    pub fn of(problem: &Problem) -> Rank {
+        Rank::new(Severity::of(problem), Kind::of(problem))
     }
 }
 
@@ -171,15 +187,15 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::LowDisk,
         name: "low_disk",
         severity: Severity::Critical,
-        hint: "purge jobs or free space",
-        advice: "delete other files on its disk, enlarge the disk, or delete failed jobs with `raftdeck purge --state failed`",
+        hint: "free space on its disk",
+        advice: "delete what fills its disk, or enlarge the disk; purging jobs helps only if its data directory takes the space",
     },
     Description {
         kind: Kind::DiskFilling,
         name: "disk_filling",
         severity: Severity::Warning,
         hint: "find what grows",
-        advice: "find what grows on the disk, enlarge the disk, or delete failed jobs with `raftdeck purge --state failed`",
+        advice: "find what grows on its disk, or enlarge the disk; purging jobs helps only if its data directory grows",
     },
     Description {
         kind: Kind::SlowDisk,
@@ -465,8 +481,8 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::ScheduleFailing,
         name: "schedule_failing",
         severity: Severity::Warning,
-        hint: "fix or pause it",
-        advice: "read the errors with `raftdeck {errors}`, and fix the cause",
+        hint: "fix it, then run it",
+        advice: "read the errors with `raftdeck {errors}`, fix the cause, and try again with `raftdeck {run}`",
     },
     Description {
         kind: Kind::FaultInjected,

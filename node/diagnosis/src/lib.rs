@@ -12,6 +12,7 @@ pub mod credentials;
 mod kind;
 pub mod links;
 pub mod node;
+pub mod pauses;
 pub mod queues;
 pub mod refusals;
 mod remedy;
@@ -20,7 +21,7 @@ mod tracker;
 pub mod waiting;
 
 pub use self::{
-    kind::{Kind, Severity},
+    kind::{Kind, Rank, Severity},
     remedy::{Command, Remedy},
     tracker::{Identity, Tracker},
 };

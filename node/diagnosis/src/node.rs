@@ -13,6 +13,7 @@ const SLOW_COMMIT_MS: u64 = 1_000;
 const SLOW_ROUND_TRIP_MS: u64 = 100;
 const CERTIFICATE_DAYS_MIN: u64 = 14;
 const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A node keeps crashing if it has so often within an hour, until it has run for so long.
 const CRASHES_MIN: usize = 3;
@@ -40,7 +41,8 @@ pub struct NodeSample {
     pub backup_age_ms: Option<u64>,
     /// For how long its metrics have been scraped. A cluster that is monitored should have backups.
     pub monitored_ms: u64,
-    pub certificate_days_left: Option<u64>,
+    /// Zero once the certificate has expired, and `None` without TLS.
+    pub certificate_left_ms: Option<u64>,
     pub set_aside_bytes: u64,
     /// Why the last reload has failed.
     pub reload_error: Option<String>,
@@ -144,12 +146,22 @@ fn clock_skew(sample: &NodeSample) -> Option<Problem> {
 }
 
 fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
-    let detail = match sample.certificate_days_left? {
+    let left_ms = sample.certificate_left_ms?;
+    if left_ms == 0 {
+        let problem = Kind::CertificateExpires.problem(sample.node, "certificate has expired: no client can connect");
+        return Some(Problem { critical: Some(true), ..problem });
+    }
+    let detail = match left_ms / DAY_MS {
         CERTIFICATE_DAYS_MIN.. => return None,
-        0 => "certificate has less than a day left, or has expired".to_owned(),
+        0 => "certificate has less than a day left".to_owned(),
         days => format!("certificate expires within {} days", days + 1),
     };
     Some(Kind::CertificateExpires.problem(sample.node, detail))
+}
+
+/// Whether a problem says that a node's own certificate has expired. Open connections to peers outlast it, but no client can connect.
+pub fn is_expired_certificate(problem: &Problem) -> bool {
+    Kind::of(problem) == Kind::CertificateExpires && problem.critical == Some(true)
 }
 
 fn reload_failed(sample: &NodeSample) -> Option<Problem> {

@@ -26,7 +26,8 @@ impl Refusals {
     /// Records a refusal. A problem without a node concerns this one.
     pub fn add(&mut self, problem: Problem, now_ms: u64) {
         let identity = Identity::of(&problem);
-        let since_ms = self.0.get(&identity).map_or(now_ms, |series| series.problem.since_ms);
+        let ongoing = self.0.get(&identity).filter(|series| now_ms.abs_diff(series.last_ms) < QUIET_MS);
+        let since_ms = ongoing.map_or(now_ms, |series| series.problem.since_ms);
         self.0.insert(identity, Series { problem: Problem { since_ms, ..problem }, last_ms: now_ms });
     }
 

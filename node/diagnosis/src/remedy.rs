@@ -21,18 +21,15 @@ pub enum Command {
     SetRunning { queue: String, jobs: u32 },
     SetWaiting { queue: String, jobs: u32 },
     SetRate { queue: String, jobs: u32, period_ms: u64 },
-    PauseSchedule { schedule: String },
     CreateToken { user: String },
     Reload { node: String },
-    PurgeCompleted,
     RenewCertificates,
     Heal,
 }
 
 impl Command {
     fn of(problem: &Problem, node: &str) -> Option<Command> {
-        let Problem { queue, schedule, worker, user, job, fix_jobs: jobs, fix_period_ms: period_ms, .. } =
-            problem.clone();
+        let Problem { queue, worker, user, job, fix_jobs: jobs, fix_period_ms: period_ms, .. } = problem.clone();
         Some(match (problem.fix(), Kind::of(problem)) {
             (Fix::QuietWorker, _) => Command::Quiet { worker },
             (Fix::UnquietWorker, _) => Command::Unquiet { worker },
@@ -41,13 +38,11 @@ impl Command {
             (Fix::RaiseRate, _) => Command::SetRate { queue, jobs, period_ms },
             (_, Kind::Paused) => Command::Resume { queue },
             // A leader of release 0.5.0 reports a last event if the job has finished, or may be innocent.
-            (_, Kind::JobStuck | Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
-            (_, Kind::ScheduleFailing) => Command::PauseSchedule { schedule },
+            (_, Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
             (_, Kind::TokenExpires) => Command::CreateToken { user },
             (_, Kind::ReloadFailed | Kind::HandlerUnavailable | Kind::HandlersDiffer) => {
                 Command::Reload { node: node.to_owned() }
             }
-            (_, Kind::LowDisk | Kind::DiskFilling) => Command::PurgeCompleted,
             (_, Kind::CertificateExpires) => Command::RenewCertificates,
             (_, Kind::FaultInjected) => Command::Heal,
             _ => return None,
@@ -66,10 +61,8 @@ impl Command {
             Command::SetRate { queue, jobs, period_ms } => {
                 on(&["limit", "--merge", "--rate", &format!("{jobs}/{}s", *period_ms as f64 / 1000.0)], queue)
             }
-            Command::PauseSchedule { schedule } => on(&["schedule", "pause"], schedule),
             Command::CreateToken { user } => on(&["token", "create"], user),
             Command::Reload { node } => on(&["reload"], node),
-            Command::PurgeCompleted => words(&["purge", "--state", "completed"]),
             Command::RenewCertificates => words(&["cert", "renew"]),
             Command::Heal => words(&["heal"]),
         }
@@ -82,10 +75,8 @@ impl Command {
             Command::Quiet { .. } => "keeps jobs away from it",
             Command::Unquiet { .. } => "gives the quiet one jobs again",
             Command::SetRunning { .. } | Command::SetWaiting { .. } | Command::SetRate { .. } => "doubles the limit",
-            Command::PauseSchedule { .. } => "stops the schedule",
             Command::CreateToken { .. } => "makes one",
             Command::Reload { .. } => "then makes the node read its files",
-            Command::PurgeCompleted => "deletes completed jobs",
             Command::RenewCertificates => "makes them",
             Command::Heal => "ends them",
         }
@@ -133,6 +124,7 @@ impl Remedy {
         let advice = advice
             .replace("NODE", &for_shell(&words(&[node])))
             .replace("{errors}", &for_shell(&[words(&["errors"]), of_handler].concat()))
+            .replace("{run}", &for_shell(&on(&["schedule", "run"], &problem.schedule)))
             .replace("{allow}", &for_shell(&on(&["limit", "--merge", "--max-wait", "unlimited"], queue)));
         Remedy { advice, command: Command::of(problem, node) }
     }

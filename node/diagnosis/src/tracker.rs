@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use raftdeck_shared::wire::{JournalRecord, Problem, ProblemChange};
 
-use crate::kind::{Kind, Severity};
+use crate::kind::{Kind, Rank, Severity};
 
 /// A problem from before a restart continues if the rules find it again within this time.
 const DORMANT_MS: u64 = 30_000;
 
-/// The cause of a problem changes once the rules have found another one for this long.
+/// The cause of a problem changes once the rules have found another one for this long, or at once if that one is more severe.
 const NEW_CAUSE_MS: u64 = 10_000;
 
 /// What makes two problems the same, whatever their texts say.
@@ -63,9 +63,15 @@ struct Tracked {
     stage: Stage,
     /// When the rules last found the cause that it states.
     confirmed_ms: u64,
+    /// The worst explanation that the journal has of it.
+    recorded: Option<Rank>,
 }
 
 impl Tracked {
+    fn new(problem: Problem, stage: Stage, now_ms: u64) -> Tracked {
+        Tracked { problem, stage, confirmed_ms: now_ms, recorded: None }
+    }
+
     fn is_in_journal(&self) -> bool {
         !matches!(self.stage, Stage::Pending { .. })
     }
@@ -102,7 +108,8 @@ impl Tracker {
         } else {
             let stage =
                 if Tracker::is_of_group(problem) { Stage::Copied } else { Stage::Dormant { restored_ms: now_ms } };
-            self.0.insert(Identity::of(problem), Tracked { problem: problem.clone(), stage, confirmed_ms: now_ms });
+            let tracked = Tracked { recorded: Some(Rank::of(problem)), ..Tracked::new(problem.clone(), stage, now_ms) };
+            self.0.insert(Identity::of(problem), tracked);
         }
     }
 
@@ -110,16 +117,10 @@ impl Tracker {
     pub fn update(&mut self, found: Vec<Problem>, copied: Vec<Problem>, now_ms: u64) -> Vec<JournalRecord> {
         let mut before = std::mem::take(&mut self.0);
         let mut records = Vec::new();
-        let found = found.into_iter().map(|problem| Tracked {
-            problem,
-            stage: Stage::Pending { first_seen_ms: now_ms },
-            confirmed_ms: now_ms,
-        });
-        for mut new in found.chain(copied.into_iter().filter(Tracker::is_of_group).map(|problem| Tracked {
-            problem,
-            stage: Stage::Copied,
-            confirmed_ms: now_ms,
-        })) {
+        let pending = Stage::Pending { first_seen_ms: now_ms };
+        let found = found.into_iter().map(|problem| Tracked::new(problem, pending, now_ms));
+        let copied = copied.into_iter().filter(Tracker::is_of_group);
+        for mut new in found.chain(copied.map(|problem| Tracked::new(problem, Stage::Copied, now_ms))) {
             let identity = Identity::of(&new.problem);
             if self.0.contains_key(&identity) {
                 continue;
@@ -131,10 +132,10 @@ impl Tracker {
             } else {
                 advance(&mut new, known.as_ref(), now_ms);
             }
-            let is_recorded = known.is_some_and(|known| {
-                known.is_in_journal() && Severity::of(&known.problem) >= Severity::of(&new.problem)
-            });
-            if new.is_in_journal() && !is_recorded {
+            new.recorded = known.and_then(|known| known.recorded);
+            let rank = Some(Rank::of(&new.problem));
+            if new.is_in_journal() && rank > new.recorded {
+                new.recorded = rank;
                 records.push(record(new.problem.clone(), false, now_ms));
             }
             self.0.insert(identity, new);
@@ -149,6 +150,15 @@ impl Tracker {
             }
         }
         records
+    }
+
+    /// Keeps a time in which this node observed nothing from counting toward the delay of a problem.
+    pub fn discount(&mut self, pause_ms: u64) {
+        for tracked in self.0.values_mut() {
+            if let Stage::Pending { first_seen_ms } = &mut tracked.stage {
+                *first_seen_ms += pause_ms;
+            }
+        }
     }
 
     /// Those that this node reports.
@@ -178,7 +188,8 @@ fn advance(new: &mut Tracked, known: Option<&Tracked>, now_ms: u64) {
         new.stage = if known.is_in_journal() { Stage::Reported } else { known.stage };
         // Two causes may take turns. An alert would begin again with each change.
         let is_other_cause = known.stage == Stage::Reported && known.problem.kind != new.problem.kind;
-        if is_other_cause && now_ms.abs_diff(known.confirmed_ms) < NEW_CAUSE_MS {
+        let is_more_severe = Severity::of(&new.problem) > Severity::of(&known.problem);
+        if is_other_cause && !is_more_severe && now_ms.abs_diff(known.confirmed_ms) < NEW_CAUSE_MS {
             new.problem =
                 Problem { critical: new.problem.critical, last_ms: new.problem.last_ms, ..known.problem.clone() };
             new.confirmed_ms = known.confirmed_ms;

@@ -1,22 +1,19 @@
 //! Whether a node can serve clients: for probes, and for the health check of a container.
 
-use std::{sync::atomic::Ordering, time::SystemTime};
+use std::sync::atomic::Ordering;
 
-use crate::{access::Tls, context::NodeContext, handle::ReplicaState};
+use raftdeck_diagnosis::node::is_expired_certificate;
 
-/// Fails if the certificate has expired. Open connections to peers outlast it, but no client can connect.
-pub(super) fn certificate(tls: Option<&Tls>) -> Result<(), String> {
-    if tls.is_some_and(|tls| tls.expires() <= SystemTime::now()) {
-        return Err("the certificate of the node has expired".into());
-    }
-    Ok(())
-}
+use crate::{context::NodeContext, handle::ReplicaState};
 
 /// Whether this node can serve clients now.
 ///
 /// # Errors
 /// Says why not.
 pub(crate) fn readiness(context: &NodeContext) -> Result<(), String> {
+    if context.problems.tracker().problems().iter().any(is_expired_certificate) {
+        return Err("the certificate of the node has expired".into());
+    }
     let replica_state = *context.handle.replica_state().borrow();
     if context.is_stopping.load(Ordering::Relaxed) {
         return Err("the node is stopping".into());

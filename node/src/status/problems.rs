@@ -14,7 +14,9 @@ use raftdeck_access::Users;
 use raftdeck_diagnosis::{
     Kind,
     capacity::{Capacity, Forecast},
+    credentials::name_disabled_users,
     node::NodeSample,
+    pauses::Pauses,
     queues::Scan,
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
     waiting::{Executors, Inspection},
@@ -34,7 +36,10 @@ use raftdeck_types::{
     duration::millis,
     ordered::{Collect as _, Order as _},
 };
-use tokio::{net::lookup_host, time::timeout};
+use tokio::{
+    net::lookup_host,
+    time::{Instant, timeout},
+};
 
 use super::{
     capacities::{self, DataDirectory},
@@ -45,13 +50,14 @@ use crate::context::NodeContext;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 const LED_QUEUES_MAX: usize = 20;
-const DAY_SECONDS: u64 = 86_400;
 
 /// What is kept of a group from one round to the next.
 #[derive(Default)]
 struct GroupWatch {
     history: ReplicaHistory,
     scan: Scan,
+    /// When this node last woke up from a pause.
+    woke_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -69,6 +75,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
     let mut directory = DataDirectory::new(data);
     let mut forecast = Forecast::default();
+    let mut pauses = Pauses::default();
     let crashes = restore(context).await;
     loop {
         let files = directory.sizes().await;
@@ -92,13 +99,20 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             queues.extend(report.queues);
             table.extend(report.capacities);
         }
+        if let Some(pause) = pauses.before_sample(cluster_time::unix_ms()) {
+            context.problems.tracker().discount(pause.length_ms);
+            for watch in &mut watches {
+                watch.woke_at = Some(cluster_time::now());
+            }
+            cluster_time::sleep(SAMPLE_INTERVAL).await;
+            continue;
+        }
         found.extend(forecast.problems(&table, millis(context.started.elapsed())));
         *context.problems.capacities() = table;
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
         found.extend(super::file_differences::problems(context));
         found.extend(context.observer.counts.refusals.problems());
-        let locked_out = locked_out(&context.handle.users());
-        found.extend(context.observer.counts.refusals.credentials().problems(&locked_out, wall_ms()));
+        add_access_problems(context, &mut found);
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {
             problem.node = context.node.0;
         }
@@ -173,7 +187,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         clock_ahead_ms,
         backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),
         monitored_ms: context.problems.first_scrape.get().map_or(0, |first| millis(first.elapsed())),
-        certificate_days_left: validity.map(|left| left.as_secs() / DAY_SECONDS),
+        certificate_left_ms: validity.map(millis),
         set_aside_bytes,
         reload_error: context.reloader.error(),
         unavailable_handlers: context.unavailable_handlers.borrow().clone(),
@@ -190,7 +204,7 @@ impl GroupWatch {
             return GroupReport::default();
         }
         let has_groups = context.handles.len() > 1;
-        let mut problems = self.history.problems(&replica_sample(context, replica));
+        let mut problems = self.history.problems(&replica_sample(context, replica, self.woke_at));
         let mut queues = Vec::new();
         let known = context.problems.tracker().of_group(context.group.0);
         let of_leader = context.problems.leaders().problems.remove(&context.group);
@@ -230,7 +244,16 @@ impl GroupWatch {
     }
 }
 
-/// The names whose certificates have all expired, unless they have a valid token or are disabled.
+fn add_access_problems(context: &NodeContext, found: &mut Vec<Problem>) {
+    let users = context.handle.users();
+    let is_disabled = |name: &str| users.get(name).is_some_and(|user| user.is_disabled);
+    name_disabled_users(found, is_disabled);
+    let mut credentials = context.observer.counts.refusals.credentials();
+    credentials.forget_disabled_users(is_disabled);
+    found.extend(credentials.problems(&locked_out(&users), wall_ms()));
+}
+
+/// The names whose certificates have all expired, unless they have a valid token.
 fn locked_out(users: &Users) -> BTreeSet<String> {
     let now_ms = wall_ms();
     let expired = users.certificates().unexpired(0).filter(|(_, certificate)| certificate.expires_ms <= now_ms);
@@ -238,11 +261,7 @@ fn locked_out(users: &Users) -> BTreeSet<String> {
     for (name, _) in users.certificates().unexpired(now_ms) {
         names.remove(name.as_str());
     }
-    names.retain(|name| {
-        users
-            .get(name)
-            .is_none_or(|user| !user.is_disabled && user.tokens.iter().all(|token| token.expires_ms <= now_ms))
-    });
+    names.retain(|name| users.get(name).is_none_or(|user| user.tokens.iter().all(|token| token.expires_ms <= now_ms)));
     names
 }
 
@@ -252,7 +271,7 @@ pub(crate) fn has_replica(context: &NodeContext) -> bool {
     row.is_none_or(|row| row.replicas.contains(&context.node))
 }
 
-fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
+fn replica_sample(context: &NodeContext, replica: &Replica, woke_at: Option<Instant>) -> ReplicaSample {
     let raft = replica.raft();
     let health = context.handle.replica_state().borrow().health;
     let connected =
@@ -276,12 +295,14 @@ fn replica_sample(context: &NodeContext, replica: &Replica) -> ReplicaSample {
     if raft.role() != RoleKind::Leader {
         return sample;
     }
+    let awake = woke_at.map_or(Duration::MAX, |at| cluster_time::now() - at);
     for (node, view) in raft.followers() {
         // Followers send each other nothing, so a new leader counts only from its election on.
         let (_, last_message) = context.links.view(node);
         let by_core =
             view.last_contact_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
-        let silence = by_core.or(last_message).unwrap_or_default();
+        // The core forgets its contacts after a pause. The link does not, but nothing could arrive during that time.
+        let silence = by_core.unwrap_or(last_message.unwrap_or_default().min(awake));
         sample.followers.push(FollowerSample {
             node: node.0,
             matched: view.matched.0,

@@ -113,7 +113,6 @@ def test_one_low_disk(stage):
     ballast = stage.fill_disk("n2")
     stage.names("n2", "low on disk space")
     assert "refused" not in stage.screen()
-    stage.follow_remedy()
     # The console sees it in the next status, but the node applies its rules only once a second.
     until(lambda: "low_disk" in stage.run("problems", "--since", "1h", "--json"))
     ballast.unlink()

@@ -126,6 +126,7 @@ def test_failing_schedule(stage):
     stage.start()
     stage.run("schedule", "add", "report", "fail", "--cron", "@every 10s", "--max-attempts", "1")
     stage.names("report", "the schedule fails")
+    stage.run("schedule", "add", "report", "echo", "--merge")
     stage.follow_remedy()
     stage.recovers()
 
@@ -219,5 +220,5 @@ def test_hung_schedule(stage):
     [job] = stage.claim(1)
     stage.names("digest", f"job {job['id']} seems stuck")
     stage.worker("w-4", lambda: None)
-    stage.follow_remedy()
+    stage.run("terminate", str(job["id"]))
     stage.recovers()

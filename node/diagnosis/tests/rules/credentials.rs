@@ -1,8 +1,8 @@
 use raftdeck_diagnosis::{
     Kind, Severity,
-    credentials::{Credential, Credentials},
+    credentials::{Credential, Credentials, name_disabled_users},
 };
-use raftdeck_shared::wire::ProblemChange;
+use raftdeck_shared::wire::{Problem, ProblemChange};
 
 use super::kinds;
 
@@ -97,4 +97,27 @@ fn the_end_of_the_last_certificate_outlasts_a_restart_until_there_is_a_new_one()
     restarted.restore(&ProblemChange { problem: Some(problems[0].clone()), ended: false });
     assert_eq!(restarted.problems(&locked_out, DAY_MS), problems);
     assert_eq!(restarted.problems(&[].into(), DAY_MS), []);
+}
+
+#[test]
+fn a_disabled_user_raises_nothing() {
+    let old = token(365 * DAY_MS);
+    let mut credentials = in_use(old);
+    for minute in 3..9 {
+        credentials.refused("shop", old.token, "", minute * MINUTE_MS);
+        credentials.refused("mail", old.token, "", minute * MINUTE_MS);
+    }
+    credentials.forget_disabled_users(|user| user == "shop");
+    let problems = credentials.problems(&["shop".to_owned()].into(), 9 * MINUTE_MS);
+    assert_eq!(Vec::from_iter(problems.iter().map(|problem| &problem.user)), ["mail"]);
+}
+
+#[test]
+fn a_queue_without_a_worker_says_that_its_user_is_disabled() {
+    let missing = |worker: &str| Problem { worker: worker.into(), ..Kind::NoWorker.problem(1, "no worker") };
+    let mut problems = [missing("shop/w1"), missing("mail/w1")];
+    for _ in 0..2 {
+        name_disabled_users(&mut problems, |user| user == "shop");
+    }
+    assert_eq!(problems.map(|problem| problem.detail), ["no worker; user shop is disabled", "no worker"]);
 }

@@ -7,7 +7,7 @@ mod site;
 mod truth;
 mod workloads;
 
-use raftdeck_diagnosis::{Kind, Remedy, Tracker, refusals::Refusals};
+use raftdeck_diagnosis::{Kind, Remedy, Tracker, pauses::Pauses, refusals::Refusals};
 use raftdeck_shared::wire::Problem;
 
 fn kinds(problems: &[Problem]) -> Vec<Kind> {
@@ -65,6 +65,7 @@ fn a_limit_counts_at_once_and_backpressure_only_if_it_persists() {
     refusals.add(Kind::LimitReached.problem(0, ""), 1_000);
     refusals.add(Kind::Overloaded.problem(0, ""), 1_000);
     assert_eq!(kinds(&refusals.problems(2_000)), [Kind::LimitReached]);
+    refusals.add(Kind::Overloaded.problem(0, ""), 11_000);
     refusals.add(Kind::Overloaded.problem(0, ""), 21_000);
     assert_eq!(kinds(&refusals.problems(22_000)), [Kind::Overloaded]);
     assert_eq!(refusals.problems(36_000), []);
@@ -111,4 +112,56 @@ fn a_queue_has_one_problem_whose_cause_follows_once_another_has_lasted() {
         assert_eq!(tracker.update(found(Kind::Backlog), Vec::new(), now_ms), []);
         assert_eq!(kinds(&tracker.problems()), [expected]);
     }
+}
+
+#[test]
+fn a_worse_explanation_is_recorded_once_and_with_its_own_cause() {
+    let mut tracker = Tracker::default();
+    let mut recorded = |kind: Kind, is_critical, now_ms| {
+        let found = Problem { queue: "mail".into(), critical: Some(is_critical), ..kind.problem(1, "") };
+        let records = tracker.update(vec![found], Vec::new(), now_ms);
+        kinds(&Vec::from_iter(records.into_iter().filter_map(|record| record.problem?.problem)))
+    };
+    assert_eq!(recorded(Kind::Backlog, false, 1_000), [Kind::Backlog]);
+    assert_eq!(recorded(Kind::HandlerFailing, true, 2_000), [Kind::HandlerFailing]);
+    assert_eq!(recorded(Kind::NoWorker, true, 3_000), []);
+    assert_eq!(recorded(Kind::NoWorker, true, 12_000), [Kind::NoWorker]);
+    assert_eq!(recorded(Kind::HandlerFailing, true, 30_000), []);
+    assert_eq!(recorded(Kind::NoWorker, true, 50_000), []);
+}
+
+#[test]
+fn a_remedy_has_no_command_that_leaves_the_cause_in_place() {
+    let remedy = |kind: Kind| Remedy::of(&Problem { job: 7, schedule: "report".into(), ..kind.problem(1, "") }, "n1");
+    for kind in [Kind::JobStuck, Kind::LowDisk, Kind::DiskFilling, Kind::ScheduleFailing] {
+        assert_eq!(remedy(kind).command, None, "{kind:?}");
+    }
+    assert_eq!(remedy(Kind::PoisonJob).command.unwrap().words(), ["terminate", "7"]);
+    assert!(remedy(Kind::ScheduleFailing).to_string().contains("`raftdeck schedule run report`"));
+}
+
+#[test]
+fn refusals_before_and_after_a_pause_are_not_one_series() {
+    let mut refusals = Refusals::default();
+    refusals.add(Kind::ForwardsFail.problem(2, ""), 1_000);
+    refusals.add(Kind::ForwardsFail.problem(2, ""), 100_000);
+    assert_eq!(refusals.problems(101_000), []);
+}
+
+#[test]
+fn the_sample_after_a_pause_is_dropped_but_never_two_in_a_row() {
+    let mut pauses = Pauses::default();
+    let times_ms = [50_000, 51_000, 63_000, 64_000, 70_000, 76_000, 82_000];
+    let lengths_ms = times_ms.map(|now_ms| pauses.before_sample(now_ms).map(|pause| pause.length_ms));
+    assert_eq!(lengths_ms, [None, None, Some(12_000), None, Some(6_000), None, Some(6_000)]);
+}
+
+#[test]
+fn a_pause_does_not_count_toward_the_delay_of_a_problem() {
+    let slow = || vec![Kind::SlowLink.problem(2, "")];
+    let mut tracker = Tracker::default();
+    tracker.update(slow(), Vec::new(), 1_000);
+    tracker.discount(100_000);
+    assert_eq!(tracker.update(slow(), Vec::new(), 102_000), []);
+    assert_eq!(tracker.update(slow(), Vec::new(), 113_000).len(), 1);
 }

@@ -1,7 +1,7 @@
 use raftdeck_diagnosis::{
-    Kind,
+    Kind, Severity,
     capacity::{Capacity, Forecast, Resource},
-    node::NodeSample,
+    node::{NodeSample, is_expired_certificate},
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
 };
 use raftdeck_shared::wire::{DiskSpace, ProblemCause};
@@ -105,12 +105,15 @@ fn clock_skew() {
 }
 
 #[test]
-fn expiring_certificate() {
-    assert_eq!(
-        of_node(&NodeSample { certificate_days_left: Some(13), ..NodeSample::default() }),
-        [Kind::CertificateExpires]
-    );
-    assert_eq!(of_node(&NodeSample { certificate_days_left: Some(14), ..NodeSample::default() }), []);
+fn a_certificate_is_a_warning_in_its_last_two_weeks_and_critical_once_it_has_expired() {
+    const DAY_MS: u64 = 86_400_000;
+    let problems = |left_ms| NodeSample { certificate_left_ms: Some(left_ms), ..NodeSample::default() }.problems();
+    assert_eq!(problems(14 * DAY_MS), []);
+    for (left_ms, severity) in [(13 * DAY_MS, Severity::Warning), (1, Severity::Warning), (0, Severity::Critical)] {
+        let found = problems(left_ms);
+        assert_eq!((kinds(&found), Severity::of(&found[0])), (vec![Kind::CertificateExpires], severity));
+        assert_eq!(is_expired_certificate(&found[0]), left_ms == 0);
+    }
 }
 
 #[test]

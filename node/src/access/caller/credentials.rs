@@ -32,7 +32,6 @@ impl Checks {
         let token = token_of(proof);
         let why = match users.authenticate(name, proof, wall_ms()) {
             Ok(_) | Err(Denial::Behind) => return,
-            Err(_) if user.is_disabled => "the user is disabled",
             Err(_) if user.tokens.iter().any(|own| Some(own.hash) == token) => "its token has expired",
             Err(_) => "its token is revoked, expired or wrong",
         };
@@ -44,8 +43,10 @@ impl Checks {
         let users = self.handle.users();
         let recorded = users.certificates().unexpired(expires_ms.saturating_sub(1));
         let owners = Vec::from_iter(recorded.filter(|(_, certificate)| certificate.expires_ms == expires_ms));
+        if owners.iter().all(|(name, _)| users.get(name).is_some_and(|user| user.is_disabled)) {
+            return;
+        }
         let (name, why) = match owners[..] {
-            [] => return,
             [(name, _)] => (name.as_str(), "its certificate has expired"),
             // These were issued together. Without a user, it is a problem of this node.
             _ => ("", "the certificate of a client has expired"),

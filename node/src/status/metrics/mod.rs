@@ -83,12 +83,10 @@ pub(crate) async fn answer(source: &Source, path: &str, watches: Option<usize>) 
         },
         // The task that answers shares its thread with the replica.
         "/livez" => (StatusCode::OK, "ok\n".into()),
-        "/readyz" => {
-            match health::certificate(source.tls.as_deref()).and_then(|()| health::readiness(&source.groups[0])) {
-                Ok(()) => (StatusCode::OK, "ok\n".into()),
-                Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
-            }
-        }
+        "/readyz" => match health::readiness(&source.groups[0]) {
+            Ok(()) => (StatusCode::OK, "ok\n".into()),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        },
         _ => (StatusCode::NOT_FOUND, "there are /metrics, /livez and /readyz\n".into()),
     };
     let response = Response::builder().status(status).header(CONTENT_TYPE, TEXT);

@@ -147,10 +147,7 @@ fn a_node_that_is_low_on_disk_space_is_named() {
     let leader = NodeStatus { disk_space: Some(low), ..status(1, Role::Leader, 4, 1) };
     let view = view([Some(leader), None, None]);
     let words = super::Report { problems: view.findings(None), ..super::report(&view) }.text(None);
-    assert!(
-        words.contains("\nn1: low on disk space: 90 MB free, the limit is 200 MB\n  delete other files"),
-        "{words}"
-    );
+    assert!(words.contains("\nn1: low on disk space: 90 MB free, the limit is 200 MB\n  delete what fills"), "{words}");
 }
 
 #[test]

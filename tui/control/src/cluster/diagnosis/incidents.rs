@@ -3,9 +3,12 @@
 //! Two problems have nobody to record them: that a node is down, and that a group has no leader. For these, each node records its own
 //! downtimes and the times in which it had no leader. All times are those of the nodes' clocks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use raftdeck_diagnosis::{Identity, Kind, Severity};
+use raftdeck_diagnosis::{Identity, Kind, Rank, Severity};
 use raftdeck_shared::wire::{Downtime, JournalRecord, NodeStatus, Problem, ProblemCause};
 use raftdeck_types::ordered::{Collect as _, Order as _};
 use serde_json::Value;
@@ -83,9 +86,10 @@ impl Incident {
 
 #[derive(Clone, Debug)]
 struct Recorded {
-    /// As it was first explained, and when.
+    /// Its worst explanation, in the words of the first record that had it.
     problem: Problem,
-    explained_ms: u64,
+    /// The rank and the time of that record. `None` while only the end is known, which may describe the recovery.
+    explained: Option<(Rank, Reverse<u64>)>,
     severity: Severity,
     reporters: BTreeMap<u64, Account>,
 }
@@ -160,15 +164,16 @@ impl History {
         {
             let new = || Recorded {
                 problem: problem.clone(),
-                explained_ms: u64::MAX,
+                explained: None,
                 severity: Severity::Warning,
                 reporters: BTreeMap::new(),
             };
             let recorded = self.problems.entry((problem.since_ms, Identity::of(problem))).or_insert_with(new);
             recorded.severity = recorded.severity.max(Severity::of(problem));
-            if !change.ended && record.at_ms < recorded.explained_ms {
+            let explained = Some((Rank::of(problem), Reverse(record.at_ms)));
+            if !change.ended && explained > recorded.explained {
                 recorded.problem = problem.clone();
-                recorded.explained_ms = record.at_ms;
+                recorded.explained = explained;
             }
             let account = recorded.reporters.entry(node).or_default();
             if change.ended {
@@ -205,7 +210,7 @@ impl History {
         all.extend(self.leaderless(present));
         all.order_by_key(Incident::since_ms);
         let mut all = without_effects(joined(all));
-        all.order_by_key(|incident| std::cmp::Reverse(incident.since_ms()));
+        all.order_by_key(|incident| Reverse(incident.since_ms()));
         all
     }
 
@@ -331,12 +336,16 @@ fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absen
 fn joined(all: Vec<Incident>) -> Vec<Incident> {
     let mut joined: Vec<Incident> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
-    for next in all {
+    for mut next in all {
         open.retain(|position| next.since_ms() <= joined[*position].until_ms);
         if let Some(&position) = open.iter().find(|position| joined[**position].is_continued_by(&next)) {
             let first = &mut joined[position];
             first.until_ms = first.until_ms.max(next.until_ms);
             first.is_downtime |= next.is_downtime;
+            let rank = |finding: &Finding| Rank::new(finding.own_severity, finding.kind);
+            if rank(&next.finding) > rank(&first.finding) {
+                std::mem::swap(&mut first.finding, &mut next.finding);
+            }
             first.finding.absorb(next.finding);
         } else {
             open.push(joined.len());
@@ -407,6 +416,32 @@ mod tests {
         let downtime = Some(Downtime { since_ms: 900, until_ms: 19_000, crashed: true });
         history.add(3, &JournalRecord { downtime, ..Default::default() });
         assert_eq!(summaries(&history), ["seen", "was down after a crash"]);
+    }
+
+    #[test]
+    fn an_incident_keeps_its_worst_explanation_in_any_order_of_records() {
+        let explanations = [
+            (1_000, Kind::NoWorker, false, "a deploy"),
+            (2_000, Kind::HandlerFailing, true, "one job fails"),
+            (3_000, Kind::NoWorker, true, "all workers are gone"),
+            (4_000, Kind::NoWorker, true, "as a follower has copied it"),
+            (5_000, Kind::Backlog, true, "catching up"),
+        ];
+        // With a start for each, they are separate problems that overlap.
+        for has_own_starts in [false, true] {
+            let mut records = explanations.map(|(at_ms, kind, is_critical, detail)| {
+                let since_ms = if has_own_starts { at_ms } else { 1_000 };
+                let problem = Problem { queue: "mail".into(), critical: Some(is_critical), ..kind.problem(1, detail) };
+                let change = ProblemChange { problem: Some(Problem { since_ms, ..problem }), ended: false };
+                JournalRecord { at_ms, problem: Some(change), ..Default::default() }
+            });
+            for _ in 0..records.len() {
+                records.rotate_left(1);
+                let mut history = History::default();
+                records.iter().for_each(|record| history.add(1, record));
+                assert_eq!(summaries(&history), ["all workers are gone"]);
+            }
+        }
     }
 
     #[test]
