@@ -20,7 +20,7 @@ use raftdeck_control::{
 };
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::QueueStatus,
+    wire::{ProblemCause, QueueStatus},
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -202,11 +202,12 @@ impl Report {
             None => format!("no leader (term {})", self.term),
         };
         let Quorum { needed, up, ok, voters } = self.quorum;
-        let quorum = match ok {
-            true => format!("quorum: {up} of {voters} voters"),
-            false => {
-                format!("NO QUORUM: {up} of {voters} voters reach each other and store entries, {needed} are needed")
-            }
+        let quorum = if ok {
+            format!("quorum: {up} of {voters} voters")
+        } else if self.problems.iter().any(|finding| finding.kind == Kind::Cause(ProblemCause::AwaitsFounder)) {
+            "NO QUORUM: the first election has not been held".to_owned()
+        } else {
+            format!("NO QUORUM: {up} of {voters} voters reach each other and store entries, {needed} are needed")
         };
         let mut words = format!("{nodes}\n{leader}; {quorum}");
         if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {

@@ -28,7 +28,10 @@ use raftdeck_shared::{
     wire::{Observation, Topic, observation::What},
 };
 use raftdeck_types::ordered::Collect as _;
-use raftdeck_world::world::fact::{NodeMsg, Slot};
+use raftdeck_world::world::{
+    fact::{NodeMsg, Slot},
+    node::Disconnect,
+};
 use serde::Serialize;
 use tokio::{
     sync::mpsc,
@@ -127,6 +130,9 @@ impl Streams {
                         }
                         self.lost.remove(&slot).then(|| format!("{node} is reachable again (pid {})", status.pid))
                     }
+                    NodeMsg::Retrying { why, cause: Some(Disconnect::AccessRefused), .. } => {
+                        self.lost.insert(slot).then(|| format!("{node} refuses access: {why}"))
+                    }
                     NodeMsg::Retrying { .. } => {
                         self.lost.insert(slot).then(|| format!("{node} is not reachable at {api}"))
                     }
@@ -207,6 +213,17 @@ mod tests {
         let target = Target { group: Some(GroupId(3)), ..Target::of_addresses(&[]).unwrap() };
         let (_streams, sender) = Streams::open(&target, &[]);
         assert_eq!(*sender.group.borrow(), target.group);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_refuses_access_is_not_called_unreachable() {
+        let (mut streams, sender) = Streams::open(&Target::of_addresses(&[]).unwrap(), &[]);
+        streams.members.push(Member { id: None, name: Some("n1".into()), api: "h:1".into(), peer: None });
+        let why = "the user is disabled".into();
+        let news = NodeMsg::Retrying { at_run_ms: 0, why, cause: Some(Disconnect::AccessRefused) };
+        let msg = Msg { at: Time { run_ms: 0, unix_ms: 1 }, body: Body::Node(Slot(0), news) };
+        sender.queue.send(msg).await.unwrap();
+        assert_eq!(streams.next().await.text, "n1 refuses access: the user is disabled");
     }
 
     #[tokio::test]

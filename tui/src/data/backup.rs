@@ -303,7 +303,9 @@ async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View,
     if has_copy {
         Ok(view)
     } else {
-        Err("no node that answers has intact data to copy; `raftdeck recover NODE --merge --to FILE` reads corrupt files".into())
+        Err("no node that answers has intact data to copy; if the cluster is new, wait for its first leader; \
+             otherwise, `raftdeck recover NODE --merge --to FILE` reads corrupt files"
+            .into())
     }
 }
 

@@ -66,6 +66,7 @@ async fn a_first_election_that_waits_for_a_node_with_a_closed_port() {
         (problems.len(), &problems[1]["cause"], &problems[1]["node"]),
         (2, &"awaits_founder".into(), &"n2".into())
     );
+    assert!(cluster.call(&["status"]).out.contains("NO QUORUM: the first election has not been held"));
     let node = &cluster.file.nodes[0];
     assert!(cluster.log_of(0).contains(&format!("it listens on api {}, peer {}", node.api, node.peer)));
     let doctor = cluster.run(&format!("doctor --output {}", cluster.path("report").display()));

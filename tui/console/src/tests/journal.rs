@@ -131,7 +131,7 @@ fn the_problem_of_a_queue_ends_when_the_first_node_knows_it() {
 }
 
 #[test]
-fn an_outage_is_one_incident_with_its_first_explanation() {
+fn an_outage_is_one_incident_with_its_worst_explanation() {
     let of_mail = |kind: Kind, handler: &str| wire::Problem {
         queue: "mail".into(),
         handler: handler.into(),
@@ -143,6 +143,15 @@ fn an_outage_is_one_incident_with_its_first_explanation() {
     let mut console = TestConsole::healthy();
     load(&mut console, 1, vec![begun, ended, problem(55_000..90_000, of_mail(Kind::Paused, ""))]);
     assert_eq!(incidents(&console), ["queue mail no_worker 1000..90000"]);
+}
+
+#[test]
+fn the_event_of_a_refused_token_names_its_user() {
+    let refused = wire::Problem { user: "shop".into(), ..Kind::CredentialRefused.problem(1, "requests are refused") };
+    let mut console = TestConsole::healthy();
+    load(&mut console, 1, vec![problem(1_000..20_000, refused)]);
+    let screen = console.draw(120, 40);
+    assert!(screen.contains("resolved: user shop: requests are refused"), "{screen}");
 }
 
 #[test]

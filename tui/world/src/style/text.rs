@@ -71,9 +71,15 @@ pub fn count(n: u64) -> String {
     }
 }
 
-/// Formats a rate: `0`, `0.4`, `38`, `12k`. One that is not zero is never shown as zero.
+/// Formats a rate: `0`, `0.02`, `0.4`, `38`, `12k`. One that is not zero is never shown as zero.
 pub fn rate(per_s: f64) -> String {
-    if per_s > 0.0 && per_s < 9.95 { format!("{:.1}", per_s.max(0.1)) } else { count(per_s.round() as u64) }
+    if per_s > 0.0 && per_s < 0.095 {
+        format!("{:.2}", per_s.max(0.01))
+    } else if per_s > 0.0 && per_s < 9.95 {
+        format!("{per_s:.1}")
+    } else {
+        count(per_s.round() as u64)
+    }
 }
 
 /// Formats a short duration in at most five cells: `0.4ms`, `12ms`, `1.3s`.
@@ -112,6 +118,11 @@ mod tests {
         let hostile = "ok\u{1b}[2J\u{7}\u{9b}31m\u{200b}\u{202e}evil\u{fe0f}\u{301}\nnext\tcol\u{ad}";
         assert_eq!(clean(hostile), "ok[2J31mevil next col");
         assert_eq!(clean(&"x".repeat(5000)).len(), CHARS_MAX);
+    }
+
+    #[test]
+    fn a_low_rate_is_not_rounded_up_to_a_tenth() {
+        assert_eq!([0.0, 1.0 / 150.0, 0.04, 0.1, 38.0].map(rate), ["0", "0.01", "0.04", "0.1", "38"]);
     }
 
     #[test]

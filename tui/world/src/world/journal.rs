@@ -86,7 +86,11 @@ impl World {
         }
         let node = if problem.node == 0 { reporter } else { NodeId(problem.node) };
         let named = [&problem.schedule, &problem.queue].into_iter().find(|name| !name.is_empty());
-        let object = named.cloned().unwrap_or_else(|| self.name(node));
+        let object = match named {
+            Some(name) => name.clone(),
+            None if problem.user.is_empty() => self.name(node),
+            None => format!("user {}", problem.user),
+        };
         // Neither stamp nor text has the reporter, so what several nodes report at once is listed once.
         let stamp = Stamp { at_ms, node: node.0, ..Stamp::default() };
         let (tone, text) = match kind {
