@@ -55,15 +55,6 @@ impl<'a> Demand<'a> {
     }
 }
 
-/// How the workers of some jobs have left, if they did so cleanly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Leave {
-    /// They had served for long, so others should take over, as in a deploy.
-    Stopped,
-    /// They came for a backlog, and stayed only briefly.
-    UntilNextBatch,
-}
-
 /// The workers inside the nodes. They need not register, so only the cluster file tells what they run.
 #[derive(Clone, Debug, Default)]
 pub struct Executors {
@@ -71,6 +62,8 @@ pub struct Executors {
     pub handlers: BTreeSet<String>,
     /// Those that this node cannot run, each with the reason.
     pub unavailable: BTreeMap<String, String>,
+    /// The time limit of each handler that has one.
+    pub timeouts_ms: BTreeMap<String, u64>,
 }
 
 /// What keeps the available jobs of a queue and a handler from starting.
@@ -152,7 +145,7 @@ impl Inspection<'_> {
                 let labels: Vec<&str> = job.options.needs().map(Name::as_str).collect();
                 let demand =
                     Demand { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
-                match self.obstacle(demand, job.run_at_ms) {
+                match self.obstacle(demand, job.available_since_ms()) {
                     // The reader of this job may have no access to that queue.
                     Obstacle::BusyWorkers { .. } => Obstacle::BusyWorkers { with: None }.to_string(),
                     obstacle => obstacle.to_string(),
@@ -177,20 +170,11 @@ impl Inspection<'_> {
         if self.jobs.is_paused(queue) {
             return Obstacle::Paused;
         }
-        let last_start = self.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
-        let is_flowing = last_start.is_some_and(|start| self.now_ms.saturating_sub(start.at_ms) < IDLE_MS);
-        // A throttled queue has room for a moment after each job. One without workers has room all the time.
-        if self.jobs.is_at_limit(queue) || (is_flowing && self.jobs.withheld(queue) > 0) {
-            let limits = self.jobs.queue_limits(queue);
-            let running = self.jobs.queue_counts(queue).get(JobState::Running);
-            match (limits.running, limits.rate) {
-                (Some(limit), rate) if rate.is_none() || running >= limit.into() => {
-                    return Obstacle::RunningLimit(limit);
-                }
-                (_, Some(rate)) => return Obstacle::RateLimit(rate),
-                _ => {}
-            }
+        if let Some(limit) = self.reached_limit(queue) {
+            return limit;
         }
+        let last_start = self.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
+        let is_flowing = last_start.is_some_and(|start| self.age_ms(start.at_ms) < IDLE_MS);
         let is_stalled = !is_flowing && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
         match self.lack_of_workers(demand, last_start.map(|start| start.worker.as_str())) {
             Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers { with: None },
@@ -201,6 +185,17 @@ impl Inspection<'_> {
             }
             obstacle => obstacle,
         }
+    }
+
+    /// The limit that lets no further job of a queue start at this moment.
+    pub(crate) fn reached_limit(&self, queue: &str) -> Option<Obstacle> {
+        if !self.jobs.is_at_limit(queue) || self.jobs.is_paused(queue) {
+            return None;
+        }
+        let limits = self.jobs.queue_limits(queue);
+        let running = self.jobs.queue_counts(queue).get(JobState::Running);
+        let reached = limits.running.filter(|limit| running >= u64::from(*limit));
+        reached.map(Obstacle::RunningLimit).or(limits.rate.map(Obstacle::RateLimit))
     }
 
     /// `u64::MAX` stands for no limit.
@@ -216,35 +211,22 @@ impl Inspection<'_> {
         self.now_ms.saturating_sub(since_ms)
     }
 
-    /// Returns `None` if the workers of such jobs were lost, or have never come.
-    pub(crate) fn leave(&self, demand: Demand<'_>, waits_since_ms: u64) -> Option<Leave> {
-        let Demand { queue, handler, labels, .. } = demand;
+    /// Whether such jobs have had workers, and nothing shows that those were lost. A worker that has not registered cannot say that it
+    /// stops, so only an expired lease counts against it.
+    pub(crate) fn have_workers_stopped(&self, Demand { queue, handler, labels, .. }: Demand<'_>) -> bool {
         let activity = self.jobs.activity(queue, handler);
         let Some((activity, start)) = activity.and_then(|activity| Some((activity, activity.last_start.as_ref()?)))
         else {
             // Either none has ever come, or this replica has restarted since.
             let mut registered =
                 self.jobs.workers().filter(|(_, worker, _)| worker.handlers.iter().any(|own| own == handler));
-            let was_served = self.jobs.queue_counts(queue).get(JobState::Completed) > 0
-                && (self.jobs.has_handler(handler) || !self.jobs.has_activity(queue));
-            let have_left = was_served && labels.is_empty() && registered.all(|(_, worker, _)| worker.stopping);
-            return have_left.then_some(Leave::UntilNextBatch);
+            let has_completed = self.jobs.queue_counts(queue).get(JobState::Completed) > 0;
+            let was_served = self.jobs.has_handler(handler) || (has_completed && !self.jobs.has_activity(queue));
+            return was_served && labels.is_empty() && registered.all(|(_, worker, _)| worker.stopping);
         };
         let has_lost_job = activity.losses.workers.as_ref().is_some_and(|lost| lost.last_ms >= start.at_ms);
-        if has_lost_job || (!labels.is_empty() && !activity.last_start_needed_labels) {
-            return None;
-        }
-        let served_ms = start.at_ms.saturating_sub(activity.last_return_ms);
-        let came_for_backlog = served_ms < IDLE_MS.max(activity.last_absence_ms);
-        match self.jobs.presence_of(&start.worker) {
-            Presence::Left if came_for_backlog => Some(Leave::UntilNextBatch),
-            Presence::Left => Some(Leave::Stopped),
-            // Such a worker cannot say that it leaves. It has, if it came for a backlog and took all of it.
-            Presence::Unregistered if came_for_backlog && waits_since_ms >= activity.last_end_ms => {
-                Some(Leave::UntilNextBatch)
-            }
-            Presence::Registered | Presence::Unregistered => None,
-        }
+        let had_labels = labels.is_empty() || activity.last_start_needed_labels;
+        had_labels && !has_lost_job && self.jobs.presence_of(&start.worker) != Presence::Registered
     }
 
     /// Whether such a job runs. After a restart, nothing else tells of a worker that has not registered.

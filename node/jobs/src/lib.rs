@@ -105,7 +105,7 @@ pub use self::{
     schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
     state::{
         Jobs,
-        activity::{Activity, LastStart, LostRuns, Outcomes, Presence, Totals, WorkerEvent},
+        activity::{Activity, LastStart, LostRuns, Outcomes, Presence, WorkerEvent},
         backlog::{Backlog, LaneId},
         batches::Batch,
         block::Block,

@@ -152,15 +152,18 @@ pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound)
 }
 
 pub(crate) fn executors(context: &NodeContext) -> Executors {
-    if context.cluster.executor.concurrency == 0 {
-        return Executors::default();
-    }
     let file = Arc::clone(&context.current_file.borrow());
+    let timeouts_ms =
+        file.handlers.iter().filter_map(|(name, handler)| Some((name.clone(), handler.timeout_ms?))).collect_map();
+    if context.cluster.executor.concurrency == 0 {
+        return Executors { timeouts_ms, ..Executors::default() };
+    }
     let own = file.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
     Executors {
         names: context.book.members().into_iter().map(|member| member.name).collect(),
         handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect_set(),
         unavailable: context.unavailable_handlers.borrow().clone(),
+        timeouts_ms,
     }
 }
 

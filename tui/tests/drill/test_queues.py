@@ -7,6 +7,7 @@ from stage import NODES, TREND_DEADLINE, port
 
 def test_only_worker_died(stage):
     stage.start()
+    stage.http("PUT", "workers/w-3", {"handlers": ["send_mail"]})
     stage.submit(20)
     stage.work(5)
     began = time.time()
@@ -55,11 +56,12 @@ def test_workers_keep_getting_lost(stage):
 
 def test_hung_worker(stage):
     stage.start()
+    stage.run("limit", "mail", "--max-wait", "45s")
     stage.submit(8)
     stage.work(1)
     began = time.time()
     [hung] = stage.claim(1)
-    stage.names("mail", f"job {hung['id']} seems stuck on w-3", TREND_DEADLINE)
+    stage.names("mail", r"1 run without progress for \d+ s, 6 waiting", TREND_DEADLINE)
     stage.press("!", "Enter")
     stage.shows(rf"{hung['id']} +running")
     stage.press("X")
@@ -150,7 +152,7 @@ def test_slow_dependency(stage):
     time.sleep(10)
     began = time.time()
     seconds[0] = 3
-    stage.names("mail", r"runs take [23]\.\d s", TREND_DEADLINE)
+    stage.names("mail", r"arrive, 0\.\d/s complete", TREND_DEADLINE)
     producer.set()
     stage.follow_remedy()
     stage.remembers("queue mail", "backlog", began)
@@ -218,7 +220,7 @@ def test_hung_schedule(stage):
     stage.run("limit", "mail", "--max-wait", "45s")
     stage.run("schedule", "add", "digest", "send_mail", "--queue", "mail", "--cron", "@every 3s")
     [job] = stage.claim(1)
-    stage.names("digest", f"job {job['id']} seems stuck")
+    stage.names("digest", "1 run without progress", TREND_DEADLINE)
     stage.worker("w-4", lambda: None)
     stage.run("terminate", str(job["id"]))
     stage.recovers()

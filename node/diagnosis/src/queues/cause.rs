@@ -1,14 +1,14 @@
 //! Why the work of a flow is unfinished, in words.
 
-use raftdeck_jobs::{Activity, Backlog, FlowId, Job, JobState, Presence, Series, Setback};
+use raftdeck_jobs::{Activity, Backlog, FlowId, FlowSetbacks, Job, JobState, Presence, Rate, Series, Setback};
 use raftdeck_shared::wire::{Problem, problem::Fix};
 use raftdeck_types::ordered::Order as _;
 
 use super::{
     SEVERAL,
     report::about,
-    runs::{StuckRun, Symptom},
-    trend::{Interval, Trend},
+    runs::{LongRun, Symptom},
+    trend::Trend,
     work::{DueWork, Retried, Skipped},
 };
 use crate::{
@@ -16,24 +16,18 @@ use crate::{
     waiting::{Demand, IDLE_MS, Inspection, Obstacle},
 };
 
-/// The maximum of a queue's handlers among which the figures from before a backlog are looked for.
-const HANDLERS_MAX: usize = 20;
-
-/// A figure has changed if it is this many times as large as before.
-const CHANGE_FACTOR: f64 = 1.2;
-
 /// A job that has lost fewer workers in a row may have had bad luck.
 const POISON_FROM: u32 = 3;
 
 pub(super) enum Cause<'a> {
     Waiting(Backlog<'a>, Obstacle),
     Retried(Retried),
-    Stuck(&'a StuckRun<'a>),
+    Stuck(&'a LongRun<'a>),
 }
 
 impl<'a> Cause<'a> {
-    /// Picks what holds up most of the work. Returns `None` if all of it is new.
-    pub(super) fn of(work: &DueWork<'a>) -> Option<Cause<'a>> {
+    /// Picks what holds up most of the work. Returns `None` if all of it is new. `limit` is one that the queue has lately reached.
+    pub(super) fn of(work: &DueWork<'a>, limit: Option<&Obstacle>) -> Option<Cause<'a>> {
         let inspection = work.inspection;
         let mut old = work.backlogs.clone();
         old.retain(|backlog| inspection.age_ms(backlog.oldest_ms) >= IDLE_MS);
@@ -44,45 +38,52 @@ impl<'a> Cause<'a> {
             if obstacle.lets_nothing_start() {
                 return Some(Cause::Waiting(backlog, obstacle));
             }
-            waiting.get_or_insert(Cause::Waiting(backlog, obstacle));
+            waiting.get_or_insert(Cause::Waiting(backlog, limit.cloned().unwrap_or(obstacle)));
         }
 
-        let stuck = work.stuck.iter().find(|run| run.symptom == Symptom::IgnoresCancel).or(work.stuck.first());
-        let running = inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Running);
-        let take_the_workers =
-            2 * work.stuck.len() as u64 >= running || inspection.age_ms(work.last_start_ms().unwrap_or(0)) >= IDLE_MS;
-        if let Some(run) =
-            stuck.filter(|run| run.symptom == Symptom::IgnoresCancel || (waiting.is_some() && take_the_workers))
-        {
+        if let Some(run) = work.runs.iter().find(|run| run.symptom == Symptom::IgnoresCancel) {
             return Some(Cause::Stuck(run));
         }
-        let retried = work.oldest_retried().into_iter().find(|retried| retried.age_ms >= IDLE_MS).map(Cause::Retried);
-        let attempts_fail = work
-            .activity
-            .is_some_and(|activity| activity.outcomes.mostly_fail() || activity.setbacks_in_a_row >= SEVERAL);
-        if retried.is_some() && (attempts_fail || 2 * work.set_back() > work.jobs()) {
-            return retried;
+        let running = inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Running);
+        let waits_for_slots = waiting.as_ref().is_some_and(|waiting| waiting.rate_limit().is_none());
+        if let Some(run) = work.runs.first().filter(|_| waits_for_slots && 2 * work.runs.len() as u64 >= running) {
+            return Some(Cause::Stuck(run));
         }
-        waiting.or(stuck.map(Cause::Stuck)).or(retried)
+        let stuck = work.overdue_runs().next().map(Cause::Stuck);
+        let counts = |retried: &Retried| retried.age_ms >= IDLE_MS || work.all_attempts_fail();
+        let Some(retried) = work.oldest_retried().into_iter().find(counts) else {
+            return waiting.or(stuck);
+        };
+        let attempts_fail =
+            work.all_attempts_fail() || work.activity.is_some_and(|activity| activity.outcomes.mostly_fail());
+        let most_are_retried = 2 * work.setbacks.map_or(0, FlowSetbacks::jobs) > work.jobs();
+        let other = waiting.or(stuck).filter(|_| !attempts_fail && !most_are_retried);
+        Some(other.unwrap_or(Cause::Retried(retried)))
     }
 
-    pub(super) fn describe(&self, work: &DueWork<'_>, trend: &Trend, before: Option<Baseline>) -> Problem {
+    pub(super) fn rate_limit(&self) -> Option<Rate> {
+        match self {
+            Cause::Waiting(_, Obstacle::RateLimit(rate)) => Some(*rate),
+            _ => None,
+        }
+    }
+
+    pub(super) fn describe(&self, work: &DueWork<'_>, trend: &Trend) -> Problem {
         match self {
             Cause::Waiting(backlog, obstacle) if obstacle.lets_nothing_start() => {
                 Problem { since_ms: work.untouched_since_ms(*backlog), ..waiting(work, *backlog, obstacle) }
             }
             Cause::Waiting(backlog, obstacle) => {
                 let mut problem = Problem { since_ms: trend.since_ms, ..waiting(work, *backlog, obstacle) };
-                if let Obstacle::BusyWorkers { with } = obstacle
-                    && let Some(change) =
-                        before.and_then(|before| what_changed(before, trend.recent(), with.as_deref()))
-                {
-                    problem.detail = format!("{change} ({} waiting)", backlog.jobs);
-                }
                 let latest = trend.latest();
                 if latest.rise > 0.0 {
-                    problem.detail += &format!("; grows by {}", rate(latest.rise / latest.seconds));
-                } else if trend.drains() {
+                    let [arrive, complete] =
+                        [latest.arrivals(), latest.completions].map(|jobs| rate(jobs / latest.seconds));
+                    problem.detail += &format!("; {arrive} arrive, {complete} complete");
+                    if let Some(run_ms) = work.activity.and_then(|activity| activity.last_run_ms) {
+                        problem.detail += &format!(", the last in {}", span(run_ms));
+                    }
+                } else if trend.drains(self.rate_limit()) {
                     problem.detail = format!("is catching up ({} waiting)", backlog.jobs);
                 }
                 problem
@@ -125,7 +126,9 @@ fn waiting(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle) -> Pro
 fn retried(work: &DueWork<'_>, oldest: &Job) -> Problem {
     let flow = work.flow;
     let handler = &flow.handler;
-    let mut problem = match (oldest.setback(), oldest.options.scheduled()) {
+    // If every attempt has a setback now, the oldest job may have had its own for another reason.
+    let latest = work.activity.filter(|_| work.all_attempts_fail()).and_then(|activity| activity.last_setback);
+    let mut problem = match (latest.or(oldest.setback()), oldest.options.scheduled()) {
         (Some(Setback::Snoozed), _) => of_flow(Kind::JobsSnoozed, flow, format!("{handler} keeps snoozing its jobs")),
         (Some(Setback::LostWorker), _) => poison_job(oldest)
             .unwrap_or_else(|| of_flow(Kind::WorkerLost, flow, format!("job {} has lost its worker", oldest.id))),
@@ -183,18 +186,24 @@ pub(super) fn failing_schedule(flow: &FlowId, schedule: &str, job: u64) -> Probl
     Problem { schedule: schedule.to_owned(), job, ..of_flow(Kind::ScheduleFailing, flow, detail) }
 }
 
-fn stuck(work: &DueWork<'_>, run: &StuckRun<'_>) -> Problem {
-    let StuckRun { job, worker, since_ms, symptom } = *run;
-    if symptom == Symptom::Overruns {
-        let detail = format!("job {} takes longer than the schedule's interval", job.id);
-        return Problem { since_ms, ..of_flow(Kind::Backlog, work.flow, detail) };
-    }
-    let detail = match work.stuck.len() - 1 {
-        _ if symptom == Symptom::IgnoresCancel => {
-            format!("job {} is stuck on {worker}, and ignores its cancel", job.id)
+fn stuck(work: &DueWork<'_>, run: &LongRun<'_>) -> Problem {
+    let LongRun { job, worker, since_ms, symptom } = *run;
+    let detail = match symptom {
+        Symptom::Overruns => {
+            let detail = format!("job {} takes longer than the schedule's interval", job.id);
+            return Problem { since_ms, ..of_flow(Kind::Backlog, work.flow, detail) };
         }
-        0 => format!("job {} seems stuck on {worker}", job.id),
-        others => format!("job {} seems stuck on {worker}, like {others} more", job.id),
+        Symptom::IgnoresCancel => format!("job {} is stuck on {worker}, and ignores its cancel", job.id),
+        Symptom::Silent => {
+            let count = work.runs.len();
+            let runs = if count == 1 { "run" } else { "runs" };
+            let silence = span(work.inspection.age_ms(work.runs[count - 1].since_ms));
+            format!(
+                "{count} {runs} without progress for {silence}, {} waiting; job {} on {worker}",
+                work.waiting() + work.held(),
+                job.id
+            )
+        }
     };
     Problem { since_ms, job: job.id.0, worker: worker.to_string(), ..of_flow(Kind::JobStuck, work.flow, detail) }
 }
@@ -207,53 +216,8 @@ fn with_skipped_runs(mut problem: Problem, job: &Job, work: &DueWork<'_>) -> Pro
     problem
 }
 
-/// The minute or two before a backlog.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Baseline {
-    per_second: f64,
-    run_ms: u64,
-}
-
-impl Baseline {
-    pub(super) fn of(work: &DueWork<'_>) -> Option<Baseline> {
-        let Inspection { jobs, now_ms, .. } = work.inspection;
-        // In the middle of a backlog, the statistics no longer tell how it was before.
-        if work.backlog_age_ms() >= IDLE_MS {
-            return None;
-        }
-        let mut handlers = jobs.statistics(&work.flow.queue, now_ms, HANDLERS_MAX).into_iter();
-        let figures = handlers.find(|figures| figures.handler == work.flow.handler && figures.completed > 0)?;
-        Some(Baseline {
-            per_second: 1000.0 * figures.completed as f64 / now_ms.saturating_sub(figures.since_ms).max(1) as f64,
-            run_ms: figures.run_ms[0],
-        })
-    }
-}
-
 pub(super) fn raising(fix: Fix, limit: u32, problem: Problem) -> Problem {
     Problem { fix: fix.into(), fix_jobs: limit.saturating_mul(2), ..problem }
-}
-
-/// Names the figure that has changed most. The jobs that run at a time are their rate times their run time.
-fn what_changed(before: Baseline, now: Interval, other_queue: Option<&str>) -> Option<String> {
-    let run_ms = now.mean_run_ms?;
-    let arrivals = now.arrivals() / now.seconds;
-    let completions = now.completions / now.seconds;
-    let slowdown = run_ms.max(1) as f64 / before.run_ms.max(1) as f64;
-    let fewer = match other_queue {
-        Some(queue) => format!("its workers are busy with queue {queue}"),
-        None => format!("fewer workers: they complete {}, before {}", rate(completions), rate(before.per_second)),
-    };
-    let changes = [
-        (slowdown, format!("runs take {}, before {}", span(run_ms), span(before.run_ms))),
-        (
-            arrivals / before.per_second,
-            format!("more jobs arrive: {}, before {}", rate(arrivals), rate(before.per_second)),
-        ),
-        (before.per_second / (completions * slowdown), fewer),
-    ];
-    let (factor, text) = changes.into_iter().max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    (factor >= CHANGE_FACTOR).then_some(text)
 }
 
 fn rate(per_second: f64) -> String {
@@ -261,5 +225,10 @@ fn rate(per_second: f64) -> String {
 }
 
 fn span(ms: u64) -> String {
-    if ms < 1_000 { format!("{ms} ms") } else { format!("{:.1} s", ms as f64 / 1000.0) }
+    match ms {
+        ..1_000 => format!("{ms} ms"),
+        1_000..10_000 => format!("{:.1} s", ms as f64 / 1000.0),
+        10_000..120_000 => format!("{} s", ms / 1_000),
+        _ => format!("{} min", ms / 60_000),
+    }
 }

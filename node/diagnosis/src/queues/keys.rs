@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{JobState, Name, Totals};
+use raftdeck_jobs::{JobState, Name, Rate};
 use raftdeck_shared::wire::Problem;
 
 use super::{
@@ -27,12 +27,10 @@ impl HeldJobs {
         let all = jobs.held_by_keys().take(VISITED_MAX).filter(|(_, held)| *held >= HELD_JOBS_MIN);
         for (queue, held) in all.take(WATCHED_MAX) {
             // The next job of a key starts when the one before has finished.
-            let finished = jobs.queue_counts(queue).finished();
-            let totals = Totals { started: finished, completed: finished, ended: finished, run_ms: 0 };
-            let sample = Sample { at_ms: now_ms, unfinished: held, totals };
+            let sample = Sample { at_ms: now_ms, unfinished: held, completed: jobs.queue_counts(queue).finished() };
             let known = known.iter().find(|known| *queue == known.queue && Kind::of(known) == Kind::HeldByKeys);
             let since_ms = known.map_or(now_ms, |known| known.since_ms);
-            let new = || Watch { trend: Trend::new(sample, since_ms), calm_until_ms: 0 };
+            let new = || Watch { trend: Trend::new(sample, since_ms), drained_ms: 0 };
             let mut watch = before.remove(queue).unwrap_or_else(new);
             watch.trend.add(sample);
 
@@ -49,23 +47,28 @@ impl HeldJobs {
 }
 
 fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> Situation {
-    let counts = inspection.jobs.queue_counts(queue);
-    let recent = trend.recent();
-    let mut waited_ms = inspection.age_ms(trend.since_ms);
-    let mut blocked_ms = 0;
-    if recent.completions > 0.0 {
-        waited_ms = waited_ms.min(held.saturating_mul(recent.ms_between_completions()));
-    } else if counts.get(JobState::Running) == 0 && counts.get(JobState::Available) == held {
-        blocked_ms = waited_ms;
-    }
+    let jobs = inspection.jobs;
+    let counts = jobs.queue_counts(queue);
+    // Each key that is at its rate limit drains at that rate.
+    let rate_limit = jobs.queue_limits(queue).rate_per_key.and_then(|rate| {
+        let keys = jobs.lines_of(queue).take(VISITED_MAX).filter(|line| line.waits_for_rate()).count() as u32;
+        (keys > 0).then(|| Rate { jobs: rate.jobs.saturating_mul(keys), ..rate })
+    });
+    let latest = trend.latest();
     let max_wait_ms = inspection.max_wait_ms(queue);
-    let interval_ms = inspection.jobs.queue_limits(queue).rate_per_key.map_or(0, |rate| rate.period_ms);
+    let waited_ms = inspection.age_ms(trend.since_ms);
+    let needs_too_long = 1000.0 * held as f64 * latest.seconds >= max_wait_ms as f64 * latest.completions;
+    let is_blocked = latest.completions == 0.0
+        && rate_limit.is_none()
+        && counts.get(JobState::Running) == 0
+        && counts.get(JobState::Available) == held;
     Situation {
         now_ms: inspection.now_ms,
         max_wait_ms,
-        overdue: (waited_ms >= max_wait_ms).then_some(Severity::Critical),
-        stands_still: blocked_ms.saturating_sub(interval_ms) >= max_wait_ms / STANDSTILL_DIVISOR,
-        interval_ms,
-        ..Situation::default()
+        age_ms: waited_ms,
+        overdue: (waited_ms >= max_wait_ms && needs_too_long).then_some(Severity::Critical),
+        stands_still: is_blocked && waited_ms >= max_wait_ms / STANDSTILL_DIVISOR,
+        rate_limit,
+        is_known: false,
     }
 }

@@ -12,9 +12,6 @@ use crate::{kind::Kind, waiting::Inspection};
 /// Discards are critical from one in this many jobs on.
 const CRITICAL_ONE_IN: u64 = 100;
 
-/// How long discards count if no job has completed since.
-const UNDISPUTED_MS: u64 = 3_600_000;
-
 /// How long a loss counts that has no pace to go by.
 const LOSS_COUNTS_MS: u64 = 120_000;
 
@@ -72,26 +69,25 @@ impl Losses {
 }
 
 fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
-    let goes_on = |Discards { series, .. }: &Discards| {
-        let is_undisputed = activity.setbacks_in_a_row > 0 && activity.last_completion_ms <= series.last_ms;
-        let has_ended =
-            series.has_ended(inspection.now_ms) || series.is_mended(activity.totals.completed, inspection.now_ms);
-        !has_ended || (is_undisputed && inspection.age_ms(series.last_ms) < UNDISPUTED_MS)
-    };
-    let mut all = inspection.jobs.discards(activity).into_iter();
-    let Discards { series, reason, .. } = all.find(|discards| discards.is_significant && goes_on(discards))?;
+    let goes_on = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now_ms);
+    let Discards { series, reason, .. } = inspection.jobs.discards(activity).find(goes_on)?;
     let finished = series.count + series.completed_meanwhile();
-    let counted = |how: &str| {
-        let detail = format!("{} of {finished} jobs of {} {how}", series.count, flow.handler);
+    let counted = |one: &str, many: &str| {
+        let detail = match series.count {
+            1 => format!("job {} of {} {one}", series.last_job, flow.handler),
+            count => format!("{count} of {finished} jobs of {} {many}", flow.handler),
+        };
         cause::of_flow(Kind::JobsDiscarded, flow, detail)
     };
     let problem = if *reason == DiscardReason::Expired {
-        counted("expired before they ran")
+        counted("expired before it ran", "expired before they ran")
     } else {
-        cause::failures(inspection, flow, activity).unwrap_or_else(|| counted("were discarded"))
+        cause::failures(inspection, flow, activity).unwrap_or_else(|| counted("was discarded", "were discarded"))
     };
+    // One loss after a long run of completions is a small share, although it is the whole series.
+    let completed_before = series.completed_before().min(CRITICAL_ONE_IN);
     Some(Problem {
-        critical: Some(series.count * CRITICAL_ONE_IN >= finished),
+        critical: Some(series.count * CRITICAL_ONE_IN >= finished + completed_before),
         since_ms: series.first_ms,
         last_ms: series.last_ms,
         job: series.last_job.0,
@@ -147,12 +143,14 @@ impl Inherited {
         let jobs = inspection.jobs;
         let Problem { queue, handler, schedule, job, last_ms, .. } = &self.problem;
         let age_ms = inspection.age_ms(self.at_ms);
-        let completed = jobs.activity(queue, handler).map_or(0, |activity| activity.totals.completed);
+        let completed = jobs.activity(queue, handler).map_or(0, |activity| activity.completed);
         match Kind::of(&self.problem) {
             Kind::ScheduleFailing => is_active(jobs, schedule) && !jobs.has_schedule_completed(schedule),
             // Without a last event it is one of late work, which the jobs themselves show.
             _ if *last_ms == 0 || jobs.is_dismissed(queue, JobId(*job), *last_ms) => false,
-            Kind::HandlerFailing => completed < super::SEVERAL && age_ms < UNDISPUTED_MS,
+            Kind::HandlerFailing | Kind::JobsDiscarded => {
+                completed == 0 || (completed < super::SEVERAL && age_ms < LOSS_COUNTS_MS)
+            }
             kind => kind.is_of_work() && age_ms < LOSS_COUNTS_MS,
         }
     }

@@ -22,17 +22,17 @@ use raftdeck_shared::wire::{Problem, problem::Fix};
 
 pub use self::report::REPORTED_MAX;
 use self::{
-    cause::{Baseline, Cause},
+    cause::Cause,
     keys::HeldJobs,
     lateness::{Situation, Watch},
     losses::Losses,
     report::{Report, VISITED_MAX, about},
-    runs::{Runs, StuckRuns},
+    runs::{LongRuns, Runs},
     work::{BACKLOG_FROM_MS, DueWork},
 };
 use crate::{
     Kind, Severity,
-    waiting::{IDLE_MS, Inspection},
+    waiting::{IDLE_MS, Inspection, Obstacle},
 };
 
 /// Fewer jobs or attempts may be chance.
@@ -67,7 +67,10 @@ pub struct Scan {
 #[derive(Debug)]
 struct Flow {
     watch: Watch,
-    before: Option<Baseline>,
+    /// The limit that the queue has lately reached. A throttled queue has room for a moment after each job.
+    limit: Option<Obstacle>,
+    /// When a limit of the queue or of a key last held the jobs back.
+    limited_ms: u64,
 }
 
 impl Scan {
@@ -76,19 +79,19 @@ impl Scan {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.late.extend(known.iter().filter(|problem| Kind::of(problem).is_of_work()).map(flow_of));
         }
-        let stuck = self.runs.stuck(inspection, known);
-        self.flows.retain(|id, flow| flow.follow(&DueWork::of(inspection, id, &stuck)));
-        let mut found = self.find_flows(inspection, &stuck);
+        let runs = self.runs.find_long(inspection, known);
+        self.flows.retain(|id, flow| flow.follow(&DueWork::of(inspection, id, &runs)));
+        let mut found = self.find_flows(inspection, &runs);
         let was_late = std::mem::take(&mut self.late);
         found.retain(|id| !was_late.contains(id));
 
         let mut lost = self.losses.examine(inspection, known);
         let mut report = Report::default();
         for id in was_late.iter().chain(&found).filter(|id| !is_meant_to_fail(inspection.jobs, id)) {
-            let work = DueWork::of(inspection, id, &stuck);
+            let work = DueWork::of(inspection, id, &runs);
             let problem = match self.flows.get_mut(id) {
-                Some(flow) => flow.judge(&work, was_late.contains(id), known),
-                None => Flow::of(&work).judge(&work, was_late.contains(id), known),
+                Some(flow) => flow.judge(work, was_late.contains(id), known),
+                None => Flow::of(&work).judge(work, was_late.contains(id), known),
             };
             if problem.is_some_and(|late| report.add(with_loss(late, lost.of_flows.remove(id)))) {
                 self.late.insert(id.clone());
@@ -96,7 +99,10 @@ impl Scan {
         }
         let losses = lost.of_flows.into_values().chain(lost.of_further_schedules);
         let losses = losses.filter(|problem| !is_meant_to_fail(inspection.jobs, &flow_of(problem)));
-        for problem in losses.chain(self.held.examine(inspection, known)).chain(full_queues(inspection.jobs, known)) {
+        // Jobs wait behind their keys if those ahead are late. That is one problem, unless it is worse for the jobs behind.
+        let mut held = self.held.examine(inspection, known);
+        held.retain(|held| !report.found.iter().any(|late| late.queue == held.queue && late.critical >= held.critical));
+        for problem in losses.chain(held).chain(full_queues(inspection.jobs, known)) {
             report.add(problem);
         }
         report.found
@@ -104,11 +110,11 @@ impl Scan {
 
     /// Whether the next steps may need [`Inspection::elsewhere`].
     pub fn needs_other_groups(&self) -> bool {
-        !self.flows.is_empty() || !self.runs.is_empty()
+        !self.flows.is_empty()
     }
 
     /// Begins to watch the next flows that have due work, and returns those that are old enough to be judged.
-    fn find_flows(&mut self, inspection: Inspection<'_>, stuck: &StuckRuns<'_>) -> BTreeSet<FlowId> {
+    fn find_flows(&mut self, inspection: Inspection<'_>, runs: &LongRuns<'_>) -> BTreeSet<FlowId> {
         let jobs = inspection.jobs;
         let judged_max = (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, JUDGED_MAX);
         let mut judged = BTreeSet::new();
@@ -130,11 +136,11 @@ impl Scan {
         let next = Vec::from_iter(jobs.flows_with_setbacks_after(&self.last_with_setbacks).take(judged_max).cloned());
         self.last_with_setbacks = next.get(judged_max - 1).cloned().unwrap_or_default();
         judged.extend(next);
-        judged.extend(stuck.keys().take(judged_max).cloned());
+        judged.extend(runs.keys().take(judged_max).cloned());
 
         for id in judged.iter().chain(&young) {
             if self.flows.len() < WATCHED_MAX && !self.flows.contains_key(id) {
-                self.flows.insert(id.clone(), Flow::of(&DueWork::of(inspection, id, stuck)));
+                self.flows.insert(id.clone(), Flow::of(&DueWork::of(inspection, id, runs)));
             }
         }
         judged
@@ -143,38 +149,51 @@ impl Scan {
 
 impl Flow {
     fn of(work: &DueWork<'_>) -> Flow {
-        Flow { watch: Watch::of(work), before: Baseline::of(work) }
+        // A restart forgets the last start, so it is unknown how long these jobs have stood still.
+        let was_served = work.inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Completed) > 0;
+        let is_unknown = was_served && !work.inspection.jobs.has_activity(&work.flow.queue);
+        let limited_ms = if work.has_key_rate() || is_unknown { work.inspection.now_ms } else { 0 };
+        Flow { watch: Watch::of(work), limit: None, limited_ms }
     }
 
     /// Adds a sample. Returns whether the flow still needs to be watched.
     fn follow(&mut self, work: &DueWork<'_>) -> bool {
         self.watch.trend.add(work.sample());
+        let inspection = work.inspection;
+        if let Some(limit) = inspection.reached_limit(&work.flow.queue) {
+            self.limit = Some(limit);
+            self.limited_ms = inspection.now_ms;
+        } else if inspection.age_ms(self.limited_ms) >= IDLE_MS {
+            self.limit = None;
+        }
+        if work.has_key_rate() && work.waiting() as f64 <= self.watch.trend.latest().completions {
+            self.limited_ms = inspection.now_ms;
+        }
         if work.backlog_age_ms() >= BACKLOG_FROM_MS {
             return true;
         }
         // A flow may always have a few retries. Its backlog has then not begun with them.
-        self.watch.trend.since_ms = work.inspection.now_ms;
-        work.setbacks.is_some() || !work.stuck.is_empty()
+        self.watch.trend.since_ms = inspection.now_ms;
+        work.setbacks.is_some() || !work.runs.is_empty()
     }
 
-    fn judge(&mut self, work: &DueWork<'_>, was_late: bool, known: &[Problem]) -> Option<Problem> {
-        if work.backlog_age_ms() < BACKLOG_FROM_MS {
-            self.before = Baseline::of(work);
+    fn judge(&mut self, work: DueWork<'_>, was_late: bool, known: &[Problem]) -> Option<Problem> {
+        let work = &DueWork { limited_ms: self.limited_ms, was_late, ..work };
+        let cause = Cause::of(work, self.limit.as_ref())?;
+        if work.has_key_rate() && matches!(cause, Cause::Waiting(..)) {
+            self.watch.drained_ms = self.watch.drained_ms.max(self.limited_ms);
         }
-        let cause = Cause::of(work)?;
-        let problem = cause.describe(work, &self.watch.trend, self.before);
-        // What was late only for a moment has not been reported. A pause or a limit is reported for the whole queue.
-        let is_reported = known.iter().any(|known| {
-            Kind::of(known).is_of_work()
-                && known.queue == work.flow.queue
-                && (known.handler.is_empty() || known.handler == work.flow.handler)
-        });
-        let is_known = is_reported && (was_late || problem.handler.is_empty());
-        let severity = self.watch.judge(Situation::of(work, &cause, is_known))?;
-        if Kind::of(&problem) != Kind::Backlog {
-            // The backlog that remains after this has not come from slower runs or more arrivals.
-            self.before = None;
-        }
+        let problem = cause.describe(work, &self.watch.trend);
+        // A pause or a limit is reported for the whole queue. What was late only for a moment has not been reported.
+        let is_known =
+            known.iter().filter(|known| Kind::of(known).is_of_work() && known.queue == work.flow.queue).any(|known| {
+                let is_of_flow = known.handler.is_empty() || known.handler == work.flow.handler;
+                let goes_on = was_late || problem.handler.is_empty();
+                // A backlog that drains at its rate limit is normal, and not the tail of an outage.
+                let is_normal = cause.rate_limit().is_some() && Kind::of(known) != Kind::Throttled;
+                is_of_flow && goes_on && !is_normal
+            });
+        let severity = self.watch.judge(Situation::of(work, &cause, &self.watch.trend, is_known))?;
         Some(Problem { critical: Some(severity == Severity::Critical), ..problem })
     }
 }
@@ -188,19 +207,17 @@ fn with_loss(late: Problem, loss: Option<Problem>) -> Problem {
     let Some(loss) = loss else { return late };
     let critical = late.critical.max(loss.critical);
     let since_ms = late.since_ms.min(loss.since_ms);
-    // Busy workers explain less than any loss, and a worker that keeps crashing is often absent.
+    // Busy workers and limits explain less than any loss, and a worker that keeps crashing is often absent.
     let explains_better = matches!(
         (Kind::of(&late), Kind::of(&loss)),
-        (Kind::Backlog, _) | (Kind::NoWorker | Kind::WorkerLost, Kind::WorkerLost | Kind::PoisonJob)
+        (Kind::Backlog | Kind::Throttled, _) | (Kind::NoWorker | Kind::WorkerLost, Kind::WorkerLost | Kind::PoisonJob)
     );
-    Problem { critical, since_ms, last_ms: 0, ..if explains_better { loss } else { late } }
+    Problem { critical, since_ms, ..if explains_better { loss } else { late } }
 }
 
-/// `raftdeck load` mixes a few jobs of the built-in handler `fail` into its work.
+/// `raftdeck load` mixes jobs of the built-in handler `fail` into one of its queues.
 fn is_meant_to_fail(jobs: &Jobs, flow: &FlowId) -> bool {
-    let counts = jobs.queue_counts(&flow.queue);
-    let failed = counts.get(JobState::Discarded) + counts.get(JobState::Retryable);
-    flow.handler == "fail" && counts.get(JobState::Completed) > 2 * failed
+    flow.handler == "fail" && flow.queue == "reports" && jobs.queue_counts(&flow.queue).get(JobState::Completed) > 0
 }
 
 fn full_queues(jobs: &Jobs, known: &[Problem]) -> impl Iterator<Item = Problem> {

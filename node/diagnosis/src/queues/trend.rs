@@ -1,96 +1,85 @@
-//! How unfinished work develops: arrivals against completions, over the last five minutes.
+//! How the number of unfinished jobs has changed over the last five minutes.
 
 use std::collections::VecDeque;
 
-use raftdeck_jobs::Totals;
+use raftdeck_jobs::Rate;
+
+use super::SEVERAL;
 
 const SAMPLE_MS: u64 = 5_000;
 
-/// A backlog grows if it has risen in each third of one of these windows. So a burst is no growth.
-const GROWTH_WINDOWS_MS: [u64; 3] = [45_000, 90_000, KEPT_MS];
-const DRAIN_WINDOWS_MS: [u64; 4] = [15_000, 40_000, 90_000, KEPT_MS];
-const KEPT_MS: u64 = 300_000;
+/// The spans over which a change is measured. The longer ones are for queues with few jobs.
+const SHORT_MS: u64 = 45_000;
+const MEDIUM_MS: u64 = 90_000;
+const LONG_MS: u64 = 300_000;
 
-/// Growth is expected to go on for so many times as long as it was watched. That of the shortest window may be an import that is
-/// about to end, so only its present size counts.
-const HORIZON: f64 = 20.0;
-
-/// A count of random events varies by about its square root. A change is real if it is so many times as large.
+/// A count of random arrivals varies by about its square root. A change counts if it is this many times larger.
 const GROWTH_DEVIATIONS: f64 = 2.5;
 const DRAIN_DEVIATIONS: f64 = 5.0;
 
-/// A backlog that needs longer does not count as draining.
-const DRAIN_MS_MAX: f64 = 86_400_000.0;
+/// A backlog that needs longer than this does not count as draining.
+const DRAIN_SECONDS_MAX: f64 = 86_400.0;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sample {
-    pub(crate) at_ms: u64,
-    pub(crate) unfinished: u64,
-    pub(crate) totals: Totals,
+pub(super) struct Sample {
+    pub(super) at_ms: u64,
+    pub(super) unfinished: u64,
+    /// The number of jobs that have completed so far.
+    pub(super) completed: u64,
 }
 
-/// What has happened between two samples.
+/// What happened between two samples.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Interval {
-    pub(crate) seconds: f64,
-    pub(crate) rise: f64,
-    pub(crate) completions: f64,
-    has_starts: bool,
-    pub(crate) mean_run_ms: Option<u64>,
+pub(super) struct Interval {
+    pub(super) seconds: f64,
+    pub(super) rise: f64,
+    pub(super) completions: f64,
 }
 
 impl Interval {
     fn between(from: &Sample, to: &Sample) -> Interval {
-        let ended = to.totals.ended.saturating_sub(from.totals.ended);
         Interval {
             seconds: to.at_ms.saturating_sub(from.at_ms).max(1) as f64 / 1000.0,
             rise: to.unfinished as f64 - from.unfinished as f64,
-            completions: to.totals.completed.saturating_sub(from.totals.completed) as f64,
-            has_starts: to.totals.started > from.totals.started,
-            mean_run_ms: to.totals.run_ms.saturating_sub(from.totals.run_ms).checked_div(ended),
+            completions: to.completed.saturating_sub(from.completed) as f64,
         }
     }
 
-    #[allow(clippy::cast_sign_loss, reason = "neither is negative")]
-    pub(crate) fn ms_between_completions(&self) -> u64 {
-        (1000.0 * self.seconds / self.completions) as u64
+    /// A rate limit starts jobs in bursts, which may be hours apart. This spreads them evenly.
+    fn at_rate(self, limit: Option<Rate>) -> Interval {
+        let Some(rate) = limit else { return self };
+        let completions = f64::from(rate.jobs) * 1000.0 * self.seconds / rate.period_ms as f64;
+        Interval { rise: self.arrivals() - completions, completions, ..self }
     }
 
-    /// A rate limit lets jobs start in bursts. This spreads them evenly.
-    fn at_rate(self, limit: Option<f64>) -> Interval {
-        let Some(per_second) = limit else { return self };
-        let completions = per_second * self.seconds;
-        Interval { rise: self.arrivals() - completions, completions, has_starts: true, ..self }
-    }
-
-    pub(crate) fn arrivals(&self) -> f64 {
+    pub(super) fn arrivals(&self) -> f64 {
         (self.rise + self.completions).max(0.0)
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Trend {
+pub(super) struct Trend {
     /// The oldest first. There is at least one.
     samples: VecDeque<Sample>,
     now: Sample,
     /// When the backlog began, or last shrank.
-    pub(crate) since_ms: u64,
+    pub(super) since_ms: u64,
 }
 
 impl Trend {
-    pub(crate) fn new(first: Sample, since_ms: u64) -> Trend {
+    pub(super) fn new(first: Sample, since_ms: u64) -> Trend {
         Trend { samples: [first].into(), now: first, since_ms }
     }
 
-    pub(crate) fn add(&mut self, sample: Sample) {
+    pub(super) fn add(&mut self, sample: Sample) {
         self.now = sample;
         if self.samples.back().is_none_or(|last| sample.at_ms.abs_diff(last.at_ms) >= SAMPLE_MS) {
             self.samples.push_back(sample);
         }
-        while self.samples.get(1).is_some_and(|second| sample.at_ms.abs_diff(second.at_ms) >= KEPT_MS) {
+        while self.samples.get(1).is_some_and(|second| sample.at_ms.abs_diff(second.at_ms) >= LONG_MS) {
             self.samples.pop_front();
         }
-        if self.drains_in(DRAIN_WINDOWS_MS[0]) {
+        if self.has_shrunk(SHORT_MS / 3) {
             self.since_ms = sample.at_ms;
         }
     }
@@ -104,67 +93,76 @@ impl Trend {
         Interval::between(self.ago(ms).unwrap_or(&self.samples[0]), &self.now)
     }
 
-    pub(crate) fn latest(&self) -> Interval {
-        self.last(DRAIN_WINDOWS_MS[1])
+    pub(super) fn latest(&self) -> Interval {
+        self.last(SHORT_MS)
     }
 
-    pub(crate) fn recent(&self) -> Interval {
-        self.last(GROWTH_WINDOWS_MS[1])
+    fn thirds(&self, span_ms: u64, limit: Option<Rate>) -> Option<[Interval; 3]> {
+        let bounds = [self.ago(span_ms)?, self.ago(span_ms / 3 * 2)?, self.ago(span_ms / 3)?, &self.now];
+        Some([0, 1, 2].map(|third| Interval::between(bounds[third], bounds[third + 1]).at_rate(limit)))
     }
 
-    /// Whether it grows so fast that jobs will wait for longer than this. Without steady starts or a `limit` of starts per second,
-    /// there is no rate to go by.
-    pub(crate) fn will_exceed(&self, wait_ms: u64, limit: Option<f64>) -> bool {
-        GROWTH_WINDOWS_MS
-            .into_iter()
-            .filter_map(|window_ms| self.expected_wait_ms(window_ms, limit))
-            .any(|ms| ms >= wait_ms as f64)
+    /// Returns the whole span if the backlog rose in each third of it, so a single bulk is no growth. `is_moving` says whether jobs must
+    /// also have completed in each third.
+    fn growth(&self, span_ms: u64, limit: Option<Rate>, is_moving: bool) -> Option<Interval> {
+        let whole = self.last(span_ms).at_rate(limit);
+        let rises =
+            |third: &Interval| third.rise > whole.rise.max(0.0) / 10.0 && (third.completions > 0.0 || !is_moving);
+        self.thirds(span_ms, limit)?.iter().all(rises).then_some(whole)
     }
 
-    fn expected_wait_ms(&self, window_ms: u64, limit: Option<f64>) -> Option<f64> {
-        let bounds = [self.ago(window_ms)?, self.ago(window_ms / 3 * 2)?, self.ago(window_ms / 3)?, &self.now];
-        let whole = Interval::between(bounds[0], &self.now).at_rate(limit);
-        let mut thirds = bounds.windows(2).map(|pair| Interval::between(pair[0], pair[1]).at_rate(limit));
-        let is_steady = thirds.all(|third| third.has_starts && third.rise > whole.rise / 10.0);
-        // Jobs that take long have no rate until the first ones end.
-        let has_ended_runs = limit.is_some() || (bounds[1].totals.ended > 0 && whole.mean_run_ms.is_some());
-        let is_real = whole.rise > GROWTH_DEVIATIONS * (whole.arrivals() + whole.completions).sqrt();
-        let horizon = if window_ms > GROWTH_WINDOWS_MS[0] { HORIZON } else { 0.0 };
-        let expected = self.now.unfinished as f64 + horizon * whole.rise;
-        (is_steady && is_real && has_ended_runs).then(|| 1000.0 * expected * whole.seconds / whole.completions.max(1.0))
+    pub(super) fn grows(&self) -> bool {
+        self.growth(MEDIUM_MS, None, false).is_some()
     }
 
-    /// Whether work piles up behind a job of this age while other jobs complete. That age shows that even a slow rise is no chance.
-    pub(crate) fn piles_up(&self, age_ms: u64) -> bool {
-        let window_ms = GROWTH_WINDOWS_MS[1];
-        let Some((start, middle)) = self.ago(window_ms).zip(self.ago(window_ms / 2)) else { return false };
-        let halves = [Interval::between(start, middle), Interval::between(middle, &self.now)];
-        let has_doubled = self.now.unfinished >= 2 * start.unfinished + super::SEVERAL;
-        age_ms >= window_ms && has_doubled && halves.iter().all(|half| half.rise > 0.0 && half.completions > half.rise)
+    /// Whether jobs keep arriving faster than they complete, and this matters for the maximum wait. `age_ms` is that of the oldest job.
+    pub(super) fn falls_behind(&self, age_ms: u64, max_wait_ms: u64, limit: Option<Rate>) -> bool {
+        [SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| {
+            let Some(whole) = self.growth(span_ms, limit, true) else { return false };
+            let unfinished = self.now.unfinished as f64;
+            let is_beyond_chance = whole.rise > GROWTH_DEVIATIONS * (whole.arrivals() + whole.completions).sqrt();
+            let needs_too_long = 1000.0 * unfinished * whole.seconds / whole.completions >= max_wait_ms as f64;
+            if span_ms == SHORT_MS {
+                // This may be an import that is about to end, so only its present size counts.
+                return is_beyond_chance && needs_too_long;
+            }
+            // A few jobs that are left behind are too few to stand out among many that complete.
+            let has_doubled = 2.0 * whole.rise >= unfinished + SEVERAL as f64;
+            let piles_up = has_doubled && age_ms >= span_ms.max(max_wait_ms / 3) && whole.completions > whole.rise;
+            piles_up || is_beyond_chance && (needs_too_long || age_ms >= max_wait_ms / 20)
+        })
     }
 
-    pub(crate) fn drains(&self) -> bool {
-        DRAIN_WINDOWS_MS.into_iter().any(|window_ms| self.drains_in(window_ms))
+    /// Whether the backlog will be gone within a day. A rate limit says how fast it drains; without one, that has to be seen.
+    pub(super) fn drains(&self, limit: Option<Rate>) -> bool {
+        if limit.is_none() {
+            return [SHORT_MS / 3, SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| self.has_shrunk(span_ms));
+        }
+        // The middle one of three rises leaves out the bulk that made the backlog.
+        let without_arrivals = Interval { seconds: 1.0, rise: 0.0, completions: 0.0 }.at_rate(limit);
+        let mut thirds = self.thirds(LONG_MS, limit).unwrap_or([without_arrivals; 3]);
+        thirds.sort_by(|one, other| one.rise.total_cmp(&other.rise));
+        self.ends_in_time(thirds[1])
     }
 
-    fn drains_in(&self, window_ms: u64) -> bool {
-        let interval = self.last(window_ms);
-        let fall = -interval.rise;
-        // Jobs that expire or are discarded leave without completing. A few seconds without arrivals prove nothing.
+    fn has_shrunk(&self, span_ms: u64) -> bool {
+        let interval = self.last(span_ms);
+        // In a quiet queue, a short interval may have no arrival by chance.
+        let arrivals = interval.arrivals().max(self.latest().arrivals().min(1.0));
+        // Jobs that expire or are discarded leave without completing.
         interval.completions > 0.0
-            && self.ago(DRAIN_WINDOWS_MS[0]).is_some()
-            && fall > DRAIN_DEVIATIONS * self.usual_arrivals(&interval).sqrt()
-            && 1000.0 * self.now.unfinished as f64 * interval.seconds / fall < DRAIN_MS_MAX
+            && self.ago(SHORT_MS / 3).is_some()
+            && -interval.rise > DRAIN_DEVIATIONS * arrivals.sqrt()
+            && self.ends_in_time(interval)
     }
 
-    /// In a slow queue, a short interval may have no arrival by chance.
-    fn usual_arrivals(&self, interval: &Interval) -> f64 {
-        interval.arrivals().max(self.latest().arrivals().min(1.0))
+    fn ends_in_time(&self, pace: Interval) -> bool {
+        self.now.unfinished as f64 * pace.seconds < -pace.rise * DRAIN_SECONDS_MAX
     }
 
     /// Whether jobs complete as fast as they arrive.
-    pub(crate) fn is_level(&self) -> bool {
-        let recent = self.recent();
-        self.ago(GROWTH_WINDOWS_MS[1]).is_some() && recent.completions > 0.0 && recent.rise <= 0.0
+    pub(super) fn is_level(&self) -> bool {
+        let recent = self.last(MEDIUM_MS);
+        self.ago(MEDIUM_MS).is_some() && recent.completions > 0.0 && recent.rise <= 0.0
     }
 }

@@ -6,7 +6,7 @@ use raftdeck_jobs::{Activity, Backlog, Fire, FlowId, FlowSetbacks, Job, Name};
 
 use super::{
     SEVERAL,
-    runs::{StuckRun, StuckRuns},
+    runs::{LongRun, LongRuns},
     trend::Sample,
 };
 use crate::waiting::Inspection;
@@ -26,14 +26,18 @@ pub(super) struct DueWork<'a> {
     /// The jobs that have failed or were snoozed.
     pub(super) setbacks: Option<&'a FlowSetbacks>,
     /// The oldest first.
-    pub(super) stuck: &'a [StuckRun<'a>],
+    pub(super) runs: &'a [LongRun<'a>],
+    /// When a limit last held these jobs back.
+    pub(super) limited_ms: u64,
+    /// Whether the flow was late in the last step, or under the last leader.
+    pub(super) was_late: bool,
 }
 
 /// A job that has had a setback.
 pub(super) struct Retried {
     pub(super) job: Arc<Job>,
     pub(super) since_ms: u64,
-    /// An attempt that is running counts only once it has failed.
+    /// A running attempt counts only once it has failed. The wait for a rate limit counts only if all attempts fail.
     pub(super) age_ms: u64,
 }
 
@@ -63,7 +67,7 @@ impl Skipped {
 }
 
 impl<'a> DueWork<'a> {
-    pub(super) fn of(inspection: Inspection<'a>, flow: &'a FlowId, stuck: &'a StuckRuns<'a>) -> DueWork<'a> {
+    pub(super) fn of(inspection: Inspection<'a>, flow: &'a FlowId, runs: &'a LongRuns<'a>) -> DueWork<'a> {
         let jobs = inspection.jobs;
         DueWork {
             inspection,
@@ -71,23 +75,35 @@ impl<'a> DueWork<'a> {
             activity: jobs.activity(&flow.queue, &flow.handler),
             backlogs: jobs.backlogs_of(flow).take(BACKLOGS_MAX).collect(),
             setbacks: jobs.setbacks_of(flow),
-            stuck: stuck.get(flow).map_or(&[], Vec::as_slice),
+            runs: runs.get(flow).map_or(&[], Vec::as_slice),
+            limited_ms: 0,
+            was_late: false,
         }
     }
 
-    pub(super) fn jobs(&self) -> u64 {
-        let available: u64 = self.backlogs.iter().map(|backlog| backlog.jobs).sum();
-        let set_back = self.setbacks.map_or(0, |setbacks| setbacks.jobs() - setbacks.available());
-        available + set_back + self.stuck.iter().filter(|run| run.job.setback().is_none()).count() as u64
+    pub(super) fn waiting(&self) -> u64 {
+        self.backlogs.iter().map(|backlog| backlog.jobs).sum()
     }
 
-    pub(super) fn set_back(&self) -> u64 {
-        self.setbacks.map_or(0, FlowSetbacks::jobs)
+    /// The jobs of the queue that wait behind their keys.
+    pub(super) fn held(&self) -> u64 {
+        self.inspection.jobs.held_in(&self.flow.queue)
+    }
+
+    pub(super) fn jobs(&self) -> u64 {
+        let set_back = self.setbacks.map_or(0, |setbacks| setbacks.jobs() - setbacks.available());
+        self.waiting() + set_back + self.overdue_runs().filter(|run| run.job.setback().is_none()).count() as u64
+    }
+
+    pub(super) fn overdue_runs(&self) -> impl Iterator<Item = &'a LongRun<'a>> {
+        let max_wait_ms = self.max_wait_ms();
+        self.runs.iter().take_while(move |run| self.inspection.age_ms(run.since_ms) >= max_wait_ms)
     }
 
     pub(super) fn sample(&self) -> Sample {
-        let totals = self.activity.map(|activity| activity.totals).unwrap_or_default();
-        Sample { at_ms: self.inspection.now_ms, unfinished: self.jobs(), totals }
+        let completed = self.activity.map_or(0, |activity| activity.completed);
+        // Each job that completes lets the next one of its key in, so the flow alone would not seem to drain.
+        Sample { at_ms: self.inspection.now_ms, unfinished: self.jobs() + self.held(), completed }
     }
 
     pub(super) fn backlog_age_ms(&self) -> u64 {
@@ -99,10 +115,25 @@ impl<'a> DueWork<'a> {
         let oldest = self.setbacks.into_iter().flat_map(FlowSetbacks::oldest_first).take(SEVERAL as usize);
         let retried = oldest.filter_map(|(since_ms, id)| {
             let job = self.inspection.jobs.job(id)?;
-            let until_ms = job.lease.as_ref().map_or(self.inspection.now_ms, |lease| lease.claimed_at_ms);
+            let mut until_ms = job.lease.as_ref().map_or(self.inspection.now_ms, |lease| lease.claimed_at_ms);
+            if self.inspection.jobs.queue_limits(&job.queue).has_rate() && !self.all_attempts_fail() {
+                until_ms = until_ms.min(job.run_at_ms);
+            }
             Some(Retried { job, since_ms, age_ms: until_ms.saturating_sub(since_ms) })
         });
         retried.collect()
+    }
+
+    pub(super) fn all_attempts_fail(&self) -> bool {
+        let (in_a_row, completed) =
+            self.activity.map_or((0, 0), |activity| (activity.setbacks_in_a_row, activity.completed));
+        // A restart forgets the failures, so it takes a completion to end them.
+        in_a_row >= SEVERAL || (self.was_late && completed == 0)
+    }
+
+    /// The jobs of a key enter their flow only when the key's rate limit lets them start, however old they are by then.
+    pub(super) fn has_key_rate(&self) -> bool {
+        self.inspection.jobs.queue_limits(&self.flow.queue).rate_per_key.is_some()
     }
 
     pub(super) fn max_wait_ms(&self) -> u64 {
@@ -117,13 +148,10 @@ impl<'a> DueWork<'a> {
         self.activity.map_or(0, |activity| activity.last_completion_ms)
     }
 
-    /// Since when a backlog has had no start.
+    /// Since when a backlog has had no start, although its limits would have allowed one.
     pub(super) fn untouched_since_ms(&self, backlog: Backlog<'_>) -> u64 {
         // The starts of the flow may be those of jobs with other labels.
-        if backlog.labels().is_empty() {
-            backlog.oldest_ms.max(self.last_start_ms().unwrap_or(0))
-        } else {
-            backlog.oldest_ms
-        }
+        let last_start_ms = self.last_start_ms().filter(|_| backlog.labels().is_empty());
+        backlog.oldest_ms.max(self.limited_ms).max(last_start_ms.unwrap_or(0))
     }
 }

@@ -6,12 +6,13 @@ use raftdeck_diagnosis::{
     waiting::{BusyWorkers, Executors, Inspection, Work},
 };
 use raftdeck_jobs::{
-    Ack, Acks, Cancel, Claim, ClaimedJob, Command, Cron, Failure, Failures, JobId, JobOption, Machine, NewJob, Op,
-    Overlap, PauseQueue, Purge, QueueLimits, Reply, Schedule, SetLimits, SetSchedule, Submit,
+    Ack, Acks, Backoff, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, JobOption, Lease, Machine,
+    NewJob, Op, PauseQueue, Purge, QueueLimits, Rate, Register, Release, Reply, Schedule, SetLimits, SetSchedule,
+    Submit,
 };
 use raftdeck_shared::wire::Problem;
 
-use super::kinds;
+use super::{kinds, site};
 
 const START_MS: u64 = 1_000_000;
 const LEASE_MS: u64 = 3_600_000;
@@ -31,21 +32,7 @@ fn job() -> NewJob {
 }
 
 fn every_10s(job: NewJob) -> Schedule {
-    let expression = "*/10 * * * * *";
-    Schedule {
-        expression: expression.into(),
-        cron: Cron::parse(expression).unwrap(),
-        zone: Default::default(),
-        clock_change: Default::default(),
-        job,
-        overlap: Overlap::Skip,
-        catch_up: Default::default(),
-        catch_up_ms: 3_600_000,
-        jitter_ms: 0,
-        start_ms: None,
-        end_ms: None,
-        extras: Default::default(),
-    }
+    site::schedule("*/10 * * * * *", job)
 }
 
 impl Group {
@@ -73,6 +60,19 @@ impl Group {
         assert!(matches!(self.apply(Op::Submit(Submit::of(jobs))), Reply::Submitted(Ok(_))));
     }
 
+    fn register(&mut self, stopping: bool) {
+        self.apply(Op::Register(Register {
+            worker: "w1".into(),
+            handlers: vec!["send".into()],
+            stopping,
+            ..Register::default()
+        }));
+    }
+
+    fn limit(&mut self, limits: QueueLimits) {
+        self.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    }
+
     fn claim(&mut self) -> ClaimedJob {
         self.claim_from(&[])
     }
@@ -98,10 +98,17 @@ impl Group {
     }
 
     fn fail(&mut self, count: usize) {
+        self.fail_with(count, false);
+    }
+
+    fn reject(&mut self, count: usize) {
+        self.fail_with(count, true);
+    }
+
+    fn fail_with(&mut self, count: usize, non_retryable: bool) {
         for _ in 0..count {
             let ClaimedJob { id, token, .. } = self.claim();
-            let failure =
-                Failure { job: id, token, error: "secret".into(), retry_after_ms: None, non_retryable: false };
+            let failure = Failure { job: id, token, error: "secret".into(), retry_after_ms: None, non_retryable };
             self.apply(Op::Fail(Failures { failures: vec![failure] }));
         }
     }
@@ -174,18 +181,113 @@ fn a_pause_is_a_problem_while_jobs_wait() {
 }
 
 #[test]
-fn an_unusual_run_is_stuck_sooner_if_jobs_wait_behind_it() {
-    for (jobs, seconds) in [(3, 100), (2, 1_200)] {
-        let mut group = Group::with_jobs(jobs);
-        group.complete(1);
+fn a_silent_run_is_reported_sooner_if_jobs_wait_behind_it_however_long_earlier_runs_were() {
+    for (jobs, seconds, detail) in [
+        (3, 300, "1 run without progress for 5 min, 1 waiting; job 2 on w1"),
+        (2, 1_200, "1 run without progress for 20 min, 0 waiting; job 2 on w1"),
+    ] {
+        let mut group = Group::with_jobs(1);
+        let ClaimedJob { id, token, .. } = group.claim();
+        group.after(3_000);
+        group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+        assert_eq!(group.after(1), []);
+        group.submit(vec![job(); jobs - 1]);
         group.claim();
         assert_eq!(group.after(seconds - 1), []);
-        assert_eq!(kinds(&group.after(1)), [Kind::JobStuck]);
+        let problems = group.after(1);
+        assert_eq!((kinds(&problems), &*problems[0].detail), (vec![Kind::JobStuck], detail));
     }
 }
 
 #[test]
-fn a_long_first_run_is_stuck_only_if_it_ignores_a_cancel() {
+fn a_run_is_not_stuck_within_the_timeout_of_its_handler() {
+    let mut group = Group::with_jobs(1);
+    group.executors.timeouts_ms.insert("send".into(), 3_000_000);
+    group.claim();
+    assert_eq!(group.after(3_000), []);
+    assert_eq!(kinds(&group.after(1)), [Kind::JobStuck]);
+}
+
+#[test]
+fn a_released_job_waits_from_its_release_on_and_hides_no_older_one() {
+    for (jobs, waited_ms) in [(1, 20_000), (2, 1_020_000)] {
+        let mut group = Group::with_jobs(jobs);
+        let ClaimedJob { id, token, .. } = group.claim();
+        group.now_ms += 1_000_000;
+        group.register(true);
+        group.apply(Op::Release(Release { leases: vec![Lease { job: id, token }], delay_ms: 0 }));
+        assert_eq!(group.after(20).is_empty(), jobs == 1);
+        let statistics = group.machine.service().statistics("mail", group.now_ms, 1);
+        assert_eq!(statistics[0].waiting_since_ms, Some(group.now_ms - waited_ms));
+    }
+}
+
+#[test]
+fn a_rate_limit_says_whether_a_backlog_drains_within_a_day() {
+    let rate = Some(Rate { jobs: 10, period_ms: 3_600_000 });
+    let of_queue = (QueueLimits { rate, ..QueueLimits::default() }, Vec::new(), Kind::Throttled);
+    let key = vec![JobOption::Key("account".into())];
+    let of_key = (QueueLimits { rate_per_key: rate, ..QueueLimits::default() }, key, Kind::HeldByKeys);
+    for (limits, options, kind) in [of_queue, of_key] {
+        for (jobs, expected) in [(200, vec![]), (300, vec![kind])] {
+            let mut group = Group::with_jobs(1);
+            group.complete(1);
+            group.limit(limits);
+            group.apply(Op::Submit(Submit::with_options(vec![(job(), options.clone()); jobs])));
+            group.complete(10);
+            let last = (0..100).map(|_| group.after(10)).last().unwrap();
+            assert_eq!(kinds(&last), expected, "{jobs} jobs");
+        }
+    }
+}
+
+#[test]
+fn a_limit_that_the_workers_do_not_reach_is_not_blamed() {
+    let mut group = Group::with_jobs(500);
+    group.limit(QueueLimits { running: Some(100), ..QueueLimits::default() });
+    for _ in 0..20 {
+        group.submit(vec![job(); 20]);
+        group.complete(1);
+        group.after(5);
+    }
+    assert_eq!(kinds(&group.known), [Kind::Backlog]);
+}
+
+#[test]
+fn one_job_that_runs_out_of_attempts_is_a_problem_until_another_has_completed() {
+    let mut group = Group::with_jobs(101);
+    group.complete(100);
+    group.fail(1);
+    let problems = group.after(86_400);
+    assert_eq!((&*problems[0].detail, problems[0].critical), ("job 101 of send was discarded", Some(false)));
+    group.submit(vec![job()]);
+    group.complete(1);
+    assert_eq!(group.after(1), []);
+}
+
+#[test]
+fn a_few_rejections_in_a_row_are_a_problem_unless_the_queue_tolerates_them() {
+    for (percent, reported_from) in [(None, Some(5)), (Some(1), Some(3)), (Some(50), Some(17)), (Some(100), None)] {
+        let mut group = Group::with_jobs(200);
+        group.limit(QueueLimits {
+            max_discarded_ppm: percent.map(|percent| percent * 10_000),
+            ..QueueLimits::default()
+        });
+        group.reject(1);
+        group.complete(8);
+        if percent == Some(1) {
+            group.complete(100);
+        }
+        let first = (1..50).find(|_| {
+            group.reject(1);
+            !group.after(0).is_empty()
+        });
+        assert_eq!(first, reported_from, "{percent:?} %");
+    }
+}
+
+#[test]
+fn a_run_that_ignores_a_cancel_is_stuck() {
     let mut group = Group::with_jobs(1);
     group.claim();
     assert_eq!(group.after(1_000), []);
@@ -196,6 +298,10 @@ fn a_long_first_run_is_stuck_only_if_it_ignores_a_cancel() {
 #[test]
 fn one_lost_worker_is_no_problem_but_a_crash_loop_is() {
     let mut group = Group::with_jobs(1);
+    group.complete(1);
+    let job = || NewJob { max_attempts: 2, backoff: Backoff::Fixed { delay_ms: LEASE_MS }, ..job() };
+    group.limit(QueueLimits { max_wait_ms: Some(LEASE_MS), ..QueueLimits::default() });
+    group.submit(vec![job()]);
     group.lease_ms = 30_000;
     group.claim();
     assert_eq!(group.after(45), []);
@@ -211,7 +317,7 @@ fn one_lost_worker_is_no_problem_but_a_crash_loop_is() {
 fn a_handler_fails_until_it_succeeds_or_its_jobs_are_purged() {
     let mut group = Group::with_jobs(20);
     group.fail(4);
-    assert_eq!(group.after(1), []);
+    assert_eq!(group.after(1)[0].detail, "send fails: 4 of the last 4 attempts");
     group.fail(16);
     let problems = group.after(600);
     assert_eq!(problems[0].detail, "send fails: 20 of the last 20 attempts");
@@ -239,7 +345,7 @@ fn many_queues_are_scanned_in_parts_and_a_problem_stays_meanwhile() {
 fn a_queue_is_full_at_its_limit_of_waiting_jobs() {
     let mut group = Group::with_jobs(3);
     let limits = QueueLimits { waiting: Some(3), ..QueueLimits::default() };
-    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    group.limit(limits);
     assert_eq!(kinds(&group.after(1)), [Kind::QueueFull]);
     group.claim();
     assert_eq!(group.after(1), []);
@@ -249,6 +355,7 @@ fn a_queue_is_full_at_its_limit_of_waiting_jobs() {
 fn a_worker_that_keeps_up_with_another_queue_does_not_serve_this_one() {
     for (priority, expected) in [(job().priority, vec![Kind::NoWorker]), (0, vec![])] {
         let mut group = Group::with_jobs(2);
+        group.register(false);
         group.now_ms += 1;
         group.complete(1);
         group.now_ms += 20_000;
@@ -297,6 +404,7 @@ fn a_backlog_behind_a_long_backoff_is_a_problem_without_growing() {
 #[test]
 fn a_worker_that_is_busy_in_another_group_is_not_missing() {
     let mut group = Group::with_jobs(2);
+    group.register(false);
     group.now_ms += 1;
     group.complete(1);
     group.elsewhere.insert("w1".into(), Work::default());
@@ -331,7 +439,7 @@ fn a_replica_that_has_counted_nothing_keeps_known_problems_until_they_end() {
         ..kind.problem(1, "")
     };
     group.known = vec![known(Kind::JobStuck, id.0), Problem { last_ms: START_MS, ..known(Kind::HandlerFailing, 99) }];
-    assert_eq!(kinds(&group.after(20)), [Kind::JobStuck]);
+    assert_eq!(kinds(&group.after(100)), [Kind::JobStuck]);
     group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
     group.complete(1);
     assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
@@ -340,13 +448,16 @@ fn a_replica_that_has_counted_nothing_keeps_known_problems_until_they_end() {
 }
 
 #[test]
-fn an_unregistered_worker_is_lost_unless_it_came_for_a_backlog() {
-    for (waited, expected) in [(0, vec![Kind::NoWorker]), (10, vec![])] {
+fn a_worker_that_has_registered_and_not_stopped_is_missed_sooner() {
+    for (stopping, seconds) in [(None, 200), (Some(true), 200), (Some(false), 15)] {
         let mut group = Group::with_jobs(1);
-        group.after(waited);
         group.complete(1);
+        if let Some(stopping) = stopping {
+            group.register(stopping);
+        }
         group.submit(vec![job()]);
-        assert_eq!(kinds(&group.after(20)), expected);
+        assert_eq!(group.after(seconds - 1), []);
+        assert_eq!(kinds(&group.after(1)), [Kind::NoWorker]);
     }
 }
 
@@ -378,7 +489,7 @@ fn discards_are_judged_against_what_the_queue_tolerates() {
     {
         let limits =
             QueueLimits { max_discarded_ppm: percent.map(|percent| percent * 10_000), ..QueueLimits::default() };
-        group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+        group.limit(limits);
         group.submit(vec![job(); 300]);
         for _ in 0..60 {
             group.complete(4);
@@ -392,7 +503,8 @@ fn discards_are_judged_against_what_the_queue_tolerates() {
 fn a_job_names_the_reason_why_the_nodes_cannot_run_its_handler() {
     let mut group = Group::with_jobs(1);
     let unavailable = [("send".into(), "program ./send.sh does not exist".into())].into();
-    group.executors = Executors { names: vec!["w1".into()], handlers: ["send".into()].into(), unavailable };
+    group.executors =
+        Executors { names: vec!["w1".into()], handlers: ["send".into()].into(), unavailable, ..Executors::default() };
     let reason = group.reason(1).unwrap();
     assert_eq!(reason, "its handler cannot run: program ./send.sh does not exist");
     assert!(group.after(15)[0].detail.starts_with(&reason));
@@ -402,7 +514,7 @@ fn a_job_names_the_reason_why_the_nodes_cannot_run_its_handler() {
 fn a_full_queue_stays_full_between_a_claim_and_the_next_submit() {
     let mut group = Group::with_jobs(10);
     let limits = QueueLimits { waiting: Some(10), ..QueueLimits::default() };
-    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    group.limit(limits);
     group.after(1);
     group.complete(1);
     assert_eq!(kinds(&group.after(1)), [Kind::QueueFull]);
@@ -412,14 +524,14 @@ fn a_full_queue_stays_full_between_a_claim_and_the_next_submit() {
 fn a_queue_that_tolerates_nothing_reports_one_discard() {
     let mut group = Group::with_jobs(1);
     let limits = QueueLimits { max_discarded_ppm: Some(0), ..QueueLimits::default() };
-    group.apply(Op::SetLimits(SetLimits { queue: "mail".into(), limits }));
+    group.limit(limits);
     group.fail(1);
     assert_eq!(group.after(1)[0].critical, Some(true));
 }
 
 #[test]
 fn skipped_runs_are_late_work_but_a_run_within_its_timeout_is_not_called_stuck() {
-    for (timeout_ms, seconds, kind) in [(None, 100, Kind::JobStuck), (Some(LEASE_MS), 310, Kind::Backlog)] {
+    for (timeout_ms, seconds, kind) in [(None, 310, Kind::JobStuck), (Some(LEASE_MS), 310, Kind::Backlog)] {
         let mut group = Group::with_jobs(1);
         group.complete(1);
         let schedule = every_10s(NewJob { timeout_ms, ..job() });
@@ -478,7 +590,7 @@ fn a_slow_outage_ends_with_five_completions() {
         } else {
             group.complete(1);
         }
-        assert_eq!(group.after(60).is_empty(), !(4..10).contains(&minute), "minute {minute}");
+        assert_eq!(group.after(60).is_empty(), minute >= 10, "minute {minute}");
         group.submit(vec![job()]);
     }
 }

@@ -1,6 +1,10 @@
 //! Producers and workers on the real state machine, in virtual time. Their behaviour is a function of the second.
 
-use std::hash::{DefaultHasher, Hasher as _};
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hasher as _},
+    sync::Arc,
+};
 
 use raftdeck_diagnosis::{
     Tracker,
@@ -8,9 +12,11 @@ use raftdeck_diagnosis::{
     waiting::{BusyWorkers, Executors, Inspection},
 };
 use raftdeck_jobs::{
-    Ack, Acks, Claim, Command, Failure, Failures, JobOption, JobState, Jobs, Lease, Machine, NewJob, Op, QueueLimits,
-    Register, Release, Reply, Report, SetLimits, Submit,
+    Ack, Acks, Claim, Command, Cron, Failure, Failures, Heartbeat, Job, JobId, JobOption, JobRecords, JobState, Jobs,
+    Lease, Machine, Meta, NewJob, Op, Overlap, QueueLimits, Register, Release, Reply, Report, Schedule, SetLimits,
+    Submit,
 };
+use raftdeck_machine::Key;
 use raftdeck_shared::wire::{JournalRecord, Problem};
 use raftdeck_types::Progress;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -36,6 +42,8 @@ pub(crate) enum Duty {
     On,
     /// It finishes its jobs and leaves.
     Off,
+    /// It gives its jobs back and leaves.
+    Releases,
     Dead,
 }
 
@@ -75,6 +83,32 @@ pub(crate) struct Site {
     workers: Vec<Worker>,
     scan: Scan,
     tracker: Tracker,
+    pub(crate) executors: Executors,
+    stored: Stored,
+}
+
+/// What a restart keeps of the state machine.
+#[derive(Default)]
+struct Stored {
+    live: BTreeMap<JobId, Arc<Job>>,
+    rows: BTreeMap<&'static str, BTreeMap<Key, Vec<u8>>>,
+}
+
+pub(crate) fn schedule(expression: &str, job: NewJob) -> Schedule {
+    Schedule {
+        expression: expression.into(),
+        cron: Cron::parse(expression).unwrap(),
+        zone: Default::default(),
+        clock_change: Default::default(),
+        job,
+        overlap: Overlap::Skip,
+        catch_up: Default::default(),
+        catch_up_ms: 3_600_000,
+        jitter_ms: 0,
+        start_ms: None,
+        end_ms: None,
+        extras: Default::default(),
+    }
 }
 
 impl Site {
@@ -88,6 +122,8 @@ impl Site {
             workers: Vec::new(),
             scan: Scan::default(),
             tracker: Tracker::default(),
+            executors: Executors::default(),
+            stored: Stored::default(),
         }
     }
 
@@ -129,7 +165,9 @@ impl Site {
     }
 
     pub(crate) fn apply(&mut self, op: Op) -> Reply {
-        self.machine.apply(self.machine.applied() + 1, &Command::of(self.now_ms, op, None)).answers.remove(0).reply
+        // With an elapsed time, the log has the format in which a job knows its schedule.
+        let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.now_ms, op, None) };
+        self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }
 
     pub(crate) fn jobs(&self) -> &Jobs {
@@ -141,12 +179,47 @@ impl Site {
         self.scan = Scan::default();
     }
 
+    /// A node that has restarted has the same jobs and problems, but neither statistics nor trends.
+    pub(crate) fn restart(&mut self) {
+        let meta = self.persist();
+        let mut machine = Machine::new();
+        for table in machine.tables() {
+            for (key, record) in self.stored.rows.get(table.schema().table).into_iter().flatten() {
+                table.load(key.clone(), record).unwrap();
+            }
+        }
+        let records = JobRecords { jobs: self.stored.live.values().cloned().collect(), ..JobRecords::default() };
+        self.machine = machine.restore(self.machine.applied(), &meta, records).unwrap();
+        self.fail_over();
+    }
+
+    fn persist(&mut self) -> Meta {
+        let changes = self.machine.take_changes();
+        for job in &changes.records.jobs {
+            if job.state.is_final() {
+                self.stored.live.remove(&job.id);
+            } else {
+                self.stored.live.insert(job.id, Arc::clone(job));
+            }
+        }
+        for table in &changes.tables {
+            let rows = self.stored.rows.entry(table.schema.table).or_default();
+            for key in &table.delete {
+                rows.remove(key);
+            }
+            rows.extend(table.put.iter().cloned());
+            rows.retain(|key, _| table.delete_below == 0 || *key >= Key::Number(table.delete_below));
+        }
+        self.machine.persisted(&changes);
+        changes.meta
+    }
+
     pub(crate) fn describe_journal(&self) -> String {
         let lines = self.journal.iter().map(|record| {
             let change = record.problem.as_ref().unwrap();
             let problem = change.problem.as_ref().unwrap();
             let [at, since] = [record.at_ms, problem.since_ms].map(|ms| (ms - START_MS) / 1_000);
-            format!("  {at}: {} since {since}: {}\n", if change.ended { "end" } else { "problem" }, problem.detail)
+            format!("  {at}: {} since {since}: {}\n", if change.ended { "end" } else { &problem.kind }, problem.detail)
         });
         Vec::from_iter(lines).concat()
     }
@@ -164,6 +237,10 @@ impl Site {
     pub(crate) fn step(&mut self) -> Vec<Problem> {
         for _ in 0..1_000 / STEP_MS {
             self.produce();
+            self.now_ms += STEP_MS;
+            if self.now_ms.is_multiple_of(1_000) {
+                self.apply(Op::Tick);
+            }
             let mut workers = std::mem::take(&mut self.workers);
             let first = self.rng.random_range(0..workers.len());
             let (early, late) = workers.split_at_mut(first);
@@ -175,16 +252,13 @@ impl Site {
                 self.work(worker);
             }
             self.workers = workers;
-            self.now_ms += STEP_MS;
         }
-        self.apply(Op::Tick);
         if self.second().is_multiple_of(600) {
-            let changes = self.machine.take_changes();
-            self.machine.persisted(&changes);
+            self.persist();
         }
         let inspection = Inspection {
             jobs: self.machine.service(),
-            executors: &Executors::default(),
+            executors: &self.executors,
             elsewhere: &BusyWorkers::new(),
             now_ms: self.now_ms,
         };
@@ -194,15 +268,15 @@ impl Site {
     }
 
     fn produce(&mut self) {
-        const TRIALS: u32 = 8;
         let mut jobs = Vec::new();
         for producer in &self.producers {
             let count = match (producer.arrivals)(self.second()) {
                 Arrivals::Bulk(count) if self.now_ms.is_multiple_of(1_000) => count,
                 Arrivals::Bulk(_) => 0,
                 Arrivals::PerSecond(rate) => {
-                    let chance = producer.rate_factor * rate * STEP_MS as f64 / 1000.0 / f64::from(TRIALS);
-                    (0..TRIALS).filter(|_| self.rng.random_bool(chance)).count()
+                    let mean = producer.rate_factor * rate * STEP_MS as f64 / 1000.0;
+                    let trials = if mean > 4.0 { 64 } else { 8 };
+                    (0..trials).filter(|_| self.rng.random_bool(mean / f64::from(trials))).count()
                 }
             };
             jobs.extend((0..count).map(|_| (producer.job.clone(), producer.options.clone())));
@@ -229,11 +303,20 @@ impl Site {
             }));
         }
         worker.was_on = is_on;
+        if !worker.running.is_empty() {
+            let leases = worker.running.iter().map(|(lease, _)| *lease);
+            if duty == Duty::Releases {
+                self.apply(Op::Release(Release { leases: leases.collect(), delay_ms: 0 }));
+                worker.running.clear();
+            } else if self.now_ms.is_multiple_of(5_000) {
+                self.apply(Op::Heartbeat(Heartbeat { leases: leases.collect(), lease_ms: worker.lease_ms }));
+            }
+        }
         worker.running.retain(|&(lease, end_ms)| {
             let Lease { job, token } = lease;
             let fate = fate_of(job.0, &worker.fates);
             if self.now_ms < end_ms || fate == Some(Fate::Hangs) {
-                if worker.reports_progress && self.now_ms.is_multiple_of(5_000) {
+                if worker.reports_progress && fate != Some(Fate::Hangs) && self.now_ms.is_multiple_of(5_000) {
                     self.apply(Op::Report(Report {
                         lease,
                         progress: Box::new(Progress { done: second, total: 100_000, ..Progress::default() }),

@@ -113,6 +113,7 @@ impl Disturbance {
 /// The truth at one moment.
 #[derive(Clone, Copy)]
 struct Truth {
+    unfinished: usize,
     overdue: usize,
     oldest_seconds: u64,
     discarded: u64,
@@ -124,6 +125,7 @@ impl Truth {
         let ages = Vec::from_iter(site.jobs().live().map(|job| (site.now_ms - job.submitted_at_ms) / 1_000));
         let counts = site.jobs().queue_counts(QUEUE);
         Truth {
+            unfinished: ages.len(),
             overdue: ages.iter().filter(|seconds| **seconds >= max_wait).count(),
             oldest_seconds: ages.into_iter().max().unwrap_or(0),
             discarded: counts.get(JobState::Discarded),
@@ -183,7 +185,10 @@ fn run(site: &mut Site, workload: &Workload, disturbance: &Disturbance) -> Resul
         }
         // These are the looks of one minute, and of half a minute, ago.
         if let [.., early, _, _, middle, _, _, _] = past[..] {
-            let grows = early.overdue < middle.overdue && middle.overdue < now.overdue && middle.overdue >= 5;
+            // The jobs that a disturbance has left in their backoff may become overdue while they drain.
+            let drains = second > disturbance.seconds.end + 60 && now.unfinished < early.unfinished;
+            let grows =
+                early.overdue < middle.overdue && middle.overdue < now.overdue && middle.overdue >= 5 && !drains;
             let loses_most = now.discarded - early.discarded > (now.completed - early.completed).max(20)
                 && disturbance.seconds.contains(&second);
             has_outage |= grows || loses_most;

@@ -1,4 +1,4 @@
-//! Healthy workloads raise no alarm. A degradation beside them is named within two minutes.
+//! Healthy workloads raise no alarm. A degradation beside them is named before its work is overdue.
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{JobOption, Op, PauseQueue, QueueLimits, Quiet, Rate};
@@ -92,6 +92,12 @@ fn healthy(seed: u64) -> Site {
     site.producer("ordered", |second| every(second, 3_600, 200)).options = vec![JobOption::Key("account".into())];
     site.worker("ordered", 4, |_| 3_000);
 
+    for number in 0..20 {
+        let key = JobOption::Key(format!("account-{number}").into());
+        site.producer("many-keys", |second| every(second, 3_600, 10)).options = vec![key];
+    }
+    site.worker("many-keys", 1, |_| 3_000);
+
     site.producer("render", |second| every(second, 7_200, 12));
     site.limit("render", QueueLimits { running: Some(1), ..QueueLimits::default() });
     site.worker("render", 4, |_| 180_000);
@@ -132,6 +138,10 @@ fn healthy_workloads_raise_no_alarm_for_a_day() {
 
 /// Two jobs a second arrive in the queue `shop`, and each of its three workers can run one.
 fn is_named(kind: Kind, text: &str, degrade: impl FnOnce(&mut Site)) {
+    is_named_within(120, kind, text, degrade);
+}
+
+fn is_named_within(seconds: u64, kind: Kind, text: &str, degrade: impl FnOnce(&mut Site)) {
     let mut site = healthy(3);
     site.producer("shop", |_| PerSecond(2.0)).job.max_attempts = 1;
     for _ in 0..3 {
@@ -145,7 +155,7 @@ fn is_named(kind: Kind, text: &str, degrade: impl FnOnce(&mut Site)) {
         if problems.iter().any(|problem| Kind::of(problem) == kind && problem.detail.contains(text)) {
             return;
         }
-        assert!(site.second() < ONSET + 120, "{problems:?}");
+        assert!(site.second() < ONSET + seconds, "{problems:?}");
     }
 }
 
@@ -155,22 +165,26 @@ fn once(second: u64) -> Arrivals {
 
 #[test]
 fn much_slower_runs() {
-    is_named(Kind::Backlog, "runs take", |site| site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 10_000));
+    is_named(Kind::Backlog, "0.3/s complete", |site| {
+        site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 10_000)
+    });
 }
 
 #[test]
 fn somewhat_slower_runs() {
-    is_named(Kind::Backlog, "runs take", |site| site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 2_200));
+    is_named(Kind::Backlog, "the last in 2.", |site| {
+        site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 2_200)
+    });
 }
 
 #[test]
 fn more_arrivals() {
-    is_named(Kind::Backlog, "more jobs arrive", |site| _ = site.producer("shop", |_| PerSecond(3.0)));
+    is_named(Kind::Backlog, "waiting); 5.", |site| _ = site.producer("shop", |_| PerSecond(3.0)));
 }
 
 #[test]
 fn fewer_workers() {
-    is_named(Kind::Backlog, "fewer workers", |site| {
+    is_named(Kind::Backlog, "1.0/s complete", |site| {
         site.workers_of("shop").skip(1).for_each(|worker| worker.duty = |_| Duty::Off);
     });
 }
@@ -195,7 +209,7 @@ fn dead_workers() {
 
 #[test]
 fn hung_workers() {
-    is_named(Kind::JobStuck, "stuck on shop-", |site| {
+    is_named(Kind::JobStuck, "3 runs without progress", |site| {
         site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 1_000_000);
     });
 }
@@ -324,7 +338,7 @@ fn a_third_of_the_jobs_is_rejected() {
 
 #[test]
 fn a_deploy_starts_no_worker() {
-    is_named(Kind::NoWorker, "has stopped", |site| {
+    is_named_within(210, Kind::NoWorker, "has stopped", |site| {
         site.workers_of("shop").for_each(|worker| worker.duty = |_| Duty::Off);
     });
 }

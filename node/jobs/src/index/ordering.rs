@@ -59,6 +59,11 @@ impl Job {
 }
 
 impl Line {
+    /// Whether nothing but the rate limit of the key keeps its next job from starting.
+    pub fn waits_for_rate(&self) -> bool {
+        !self.waiting.is_empty() && [&self.open, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
+    }
+
     fn is_empty(&self) -> bool {
         [&self.open, &self.waiting, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
     }
@@ -156,6 +161,12 @@ impl Lines {
     /// Every line with its queue and its key, by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
         self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
+    }
+
+    pub(crate) fn of_queue(&self, queue: &str) -> impl Iterator<Item = &Line> {
+        let prefix = scoped(queue, "");
+        let lines = self.lines.range::<Name, _>((Bound::Included(&prefix), Bound::Unbounded));
+        lines.take_while(move |(scope, _)| scope.starts_with(prefix.as_str())).map(|(_, line)| &**line)
     }
 
     /// The names of the lines after this one.

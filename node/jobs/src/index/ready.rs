@@ -8,6 +8,8 @@
 //! limit are kept up to date, but are in no such order. The exception is a few queues with many routes, which claims skip: at its
 //! limit, a queue closes and opens with every job.
 
+use std::iter::successors;
+
 use raftdeck_machine::{Map, Set, footprint};
 use raftdeck_types::{JobId, Name};
 
@@ -18,6 +20,9 @@ use crate::job::Job;
 const FEW_ROUTES: usize = 8;
 /// The maximum number of closed queues that a claim has to skip.
 const LINGERING_MAX: usize = 32;
+
+/// The maximum of released jobs that are passed over in the search for the one that has waited longest.
+const RELEASED_VISITED_MAX: usize = 100;
 
 /// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,13 +85,18 @@ pub(crate) struct Ready {
     closed: Set<Name>,
     /// Those that give none, but are still in the orders. Replicas may differ in this.
     lingering: Set<Name>,
+    /// When workers gave these jobs back. Only [`Ready::oldest_ms`] reads this.
+    released: Map<JobId, u64>,
 }
 
-footprint!(Ready { routes, by_queue, closed, lingering });
+footprint!(Ready { routes, by_queue, closed, lingering, released });
 
 impl Ready {
     pub(crate) fn insert(&mut self, job: &Job) {
         self.edit(&route(job), &job.queue, |lane| lane.insert(place(job)));
+        if let Some(at_ms) = job.released_at_ms() {
+            self.released.insert(job.id, at_ms);
+        }
     }
 
     /// Adds one or more jobs without options.
@@ -103,6 +113,7 @@ impl Ready {
 
     pub(crate) fn remove(&mut self, job: &Job) {
         self.edit(&route(job), &job.queue, |lane| lane.remove(place(job)));
+        self.released.remove(&job.id);
     }
 
     fn edit(&mut self, name: &Name, queue: &Name, edit: impl FnOnce(&mut Lane)) {
@@ -191,14 +202,16 @@ impl Ready {
     /// The handler of each lane of a queue, with the time since which its oldest job could run.
     pub(crate) fn oldest(&self, queue: &str) -> impl Iterator<Item = (&str, u64)> {
         self.routes_of_queue(queue)
-            .filter_map(move |route| Some((route.split(' ').next()?, oldest_ms(self.lane(route, queue)?)?)))
+            .filter_map(move |route| Some((route.split(' ').next()?, self.oldest_ms(self.lane(route, queue)?)?)))
     }
-}
 
-/// Looks at the first job of each priority.
-pub(crate) fn oldest_ms(lane: &Lane) -> Option<u64> {
-    let firsts = std::iter::successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
-    firsts.map(|first| first.run_at_ms).min()
+    /// Since when the jobs of a lane have waited. Looks at the first job of each priority, and past those that were released.
+    pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<u64> {
+        let firsts = successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
+        let next = |place: &Place| self.released.get(&{ place.id }).and_then(|_| lane.after(*place));
+        let places = firsts.flat_map(|first| successors(Some(first), next).take(RELEASED_VISITED_MAX));
+        places.map(|place| self.released.get(&{ place.id }).copied().unwrap_or(place.run_at_ms)).min()
+    }
 }
 
 /// What a worker must have to run a job: its handler and its labels, separated by spaces.

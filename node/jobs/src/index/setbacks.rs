@@ -1,6 +1,6 @@
 //! The jobs that have had a setback: an attempt has failed or was snoozed, and they are still unfinished.
 //!
-//! Such a job gets a new start time, so this index remembers since when it has been due. Only the diagnosis reads it. It is no part of
+//! Such a job gets a new start time, so this index remembers when its setbacks began. Only the diagnosis reads it. It is no part of
 //! the state: a restart estimates the times from the histories.
 
 use std::ops::Bound::{Excluded, Unbounded};
@@ -9,7 +9,10 @@ use raftdeck_machine::{Map, footprint};
 use raftdeck_types::{JobId, JobState, Name};
 
 use super::sorted::Sorted;
-use crate::job::{HistoryKind, Job};
+use crate::{
+    job::{HistoryKind, Job},
+    state::queue_limits::Limited,
+};
 
 /// A *flow* is the jobs of one queue and handler. The default comes before all flows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,33 +30,62 @@ pub enum Setback {
     Snoozed,
 }
 
+impl Setback {
+    fn of(what: HistoryKind) -> Option<Setback> {
+        match what {
+            HistoryKind::Failed | HistoryKind::TimedOut => Some(Setback::Failed),
+            HistoryKind::LeaseExpired => Some(Setback::LostWorker),
+            HistoryKind::Snoozed => Some(Setback::Snoozed),
+            _ => None,
+        }
+    }
+}
+
+fn is_new_start(what: HistoryKind) -> bool {
+    matches!(what, HistoryKind::Retried | HistoryKind::Unsuspended | HistoryKind::Replaced | HistoryKind::Released)
+}
+
 impl Job {
     pub fn flow(&self) -> FlowId {
         FlowId { queue: self.queue.clone(), handler: self.handler.clone() }
     }
 
-    /// How its last attempt has ended, unless an operator has given it a new start since.
+    /// How its last attempt has ended, unless an operator or a release has given it a new start since.
     pub fn setback(&self) -> Option<Setback> {
         if self.state.is_final() || matches!(self.state, JobState::Blocked | JobState::Suspended) {
             return None;
         }
         for event in self.history.iter().rev() {
-            match event.what {
-                HistoryKind::Failed | HistoryKind::TimedOut => return Some(Setback::Failed),
-                HistoryKind::LeaseExpired => return Some(Setback::LostWorker),
-                HistoryKind::Snoozed => return Some(Setback::Snoozed),
-                HistoryKind::Retried | HistoryKind::Unsuspended | HistoryKind::Replaced => return None,
-                _ => {}
+            if is_new_start(event.what) {
+                return None;
+            }
+            if let Some(setback) = Setback::of(event.what) {
+                return Some(setback);
             }
         }
         self.options.retry_of().map(|_| Setback::Failed)
     }
 
-    /// The time of the first attempt that its history still shows.
-    fn first_attempt_ms(&self) -> u64 {
-        let since_retry = self.history.iter().rev().take_while(|event| event.what != HistoryKind::Retried);
-        let claims = since_retry.filter(|event| event.what == HistoryKind::Claimed);
-        claims.map(|event| event.at_ms).min().unwrap_or(self.submitted_at_ms)
+    /// When a worker last gave it back. Such a job keeps its start time, and with that its place in the claim order.
+    pub(crate) fn released_at_ms(&self) -> Option<u64> {
+        let release = self.history.iter().rfind(|event| event.what == HistoryKind::Released)?;
+        Some(release.at_ms).filter(|at_ms| *at_ms > self.run_at_ms)
+    }
+
+    /// Since when it has waited for a worker, or had when it was claimed.
+    pub fn available_since_ms(&self) -> u64 {
+        self.released_at_ms().unwrap_or(self.run_at_ms)
+    }
+
+    /// The time of the first setback that its history still shows, moved on by the time that it has waited since.
+    fn set_back_since_ms(&self) -> u64 {
+        let start = self.history.iter().rposition(|event| is_new_start(event.what)).unwrap_or(0);
+        let events = &self.history[start..];
+        let Some(first) = events.iter().position(|event| Setback::of(event.what).is_some()) else {
+            return self.submitted_at_ms;
+        };
+        let waits = events[first..].windows(2).filter(|pair| pair[0].what == HistoryKind::Available);
+        events[first].at_ms + waits.map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms)).sum::<u64>()
     }
 }
 
@@ -76,7 +108,7 @@ impl FlowSetbacks {
         self.available
     }
 
-    /// Each job with the time since which it has been due.
+    /// Each job with the time since which it counts as set back.
     pub fn oldest_first(&self) -> impl Iterator<Item = (u64, JobId)> {
         self.by_age.iter().copied()
     }
@@ -97,7 +129,7 @@ impl Setbacks {
         if job.setback().is_none() {
             return;
         }
-        let since_ms = due_since_ms.unwrap_or_else(|| job.first_attempt_ms());
+        let since_ms = due_since_ms.unwrap_or_else(|| job.set_back_since_ms());
         self.by_job.insert((job.id, since_ms));
         let mut flow = self.flows.or_default(job.flow());
         flow.by_age.insert((since_ms, job.id));
@@ -118,13 +150,17 @@ impl Setbacks {
         }
     }
 
-    /// Since when a job counts as due if it has a setback now. The run time of its first attempt is left out, however long it was.
-    pub(crate) fn due_since_ms(&self, job: &Job, now_ms: u64) -> u64 {
-        let waited_ms = job.lease.as_ref().map_or(0, |lease| lease.claimed_at_ms.saturating_sub(job.run_at_ms));
-        self.find(job.id).unwrap_or(now_ms.saturating_sub(waited_ms))
+    /// Since when a job counts as set back if its attempt fails now. Its later waits count, unless a rate limit accounts for them.
+    pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now_ms: u64) -> u64 {
+        let Some(since_ms) = self.find(job.id) else { return now_ms };
+        let has_rate = limits.of(&job.queue).is_some_and(|limits| limits.has_rate());
+        match &job.lease {
+            Some(lease) if has_rate => since_ms + lease.claimed_at_ms.saturating_sub(job.available_since_ms()),
+            _ => since_ms,
+        }
     }
 
-    fn find(&self, job: JobId) -> Option<u64> {
+    pub(crate) fn find(&self, job: JobId) -> Option<u64> {
         let (next, since_ms) = self.by_job.after((JobId(job.0 - 1), u64::MAX))?;
         (next == job).then_some(since_ms)
     }
@@ -148,9 +184,9 @@ mod tests {
         let mut log = TestLog::new();
         let lease = log.running(NewJob { max_attempts: 9, ..job() });
         let flow = log.job(lease.job).flow();
-        let expected = Some(vec![(log.job(lease.job).submitted_at_ms, lease.job)]);
         let indexed = |jobs: &crate::Jobs| jobs.setbacks_of(&flow).map(|own| Vec::from_iter(own.oldest_first()));
-        log.fail(lease).unwrap();
+        log.wait(5_000).fail(lease).unwrap();
+        let expected = Some(vec![(log.job(lease.job).submitted_at_ms + 5_000, lease.job)]);
         log.wait(60_000).tick();
         assert_eq!(log.jobs().setbacks_of(&flow).map(FlowSetbacks::available), Some(1));
         let second = log.claim();

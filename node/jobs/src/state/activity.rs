@@ -9,6 +9,7 @@ use raftdeck_types::{JobId, JobState, Name};
 
 use super::losses::{Losses, Series};
 use crate::{
+    index::setbacks::Setback,
     job::{HistoryKind, Job},
     limits::{SCHEDULES_MAX, WORKERS_MAX},
 };
@@ -23,29 +24,15 @@ pub(super) const NEW_MS: u64 = 2_000;
 pub struct Activity {
     pub last_start: Option<WorkerEvent>,
     pub last_start_needed_labels: bool,
-    /// When a worker last came to jobs that had found none, and how long the first of them had waited.
-    pub last_return_ms: u64,
-    pub last_absence_ms: u64,
-    /// When an attempt last ended.
-    pub last_end_ms: u64,
     pub last_completion_ms: u64,
-    /// The attempts that have failed or were snoozed since then.
+    /// The attempts that have failed or were snoozed since the last completion.
     pub setbacks_in_a_row: u64,
-    pub totals: Totals,
-    pub losses: Losses,
-    /// Of the attempts that have completed.
-    pub longest_run_ms: Option<u64>,
-    pub outcomes: Outcomes,
-}
-
-/// The attempts since this replica began to count.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Totals {
-    pub started: u64,
+    pub last_setback: Option<Setback>,
+    /// The jobs that have completed since this replica began to count, and the run time of the last one.
     pub completed: u64,
-    pub ended: u64,
-    /// The sum of the run times of those that have ended.
-    pub run_ms: u64,
+    pub last_run_ms: Option<u64>,
+    pub losses: Losses,
+    pub outcomes: Outcomes,
 }
 
 #[derive(Clone, Debug)]
@@ -86,7 +73,7 @@ impl Outcomes {
     }
 
     pub fn mostly_fail(self) -> bool {
-        2 * self.failed() > self.attempts
+        self.failed() > 1 && 2 * self.failed() > self.attempts
     }
 }
 
@@ -132,7 +119,7 @@ impl Overall {
             at_ms: now_ms,
             queue: job.queue.clone(),
             presence: Presence::Unregistered,
-            waited_ms: now_ms.saturating_sub(job.run_at_ms),
+            waited_ms: now_ms.saturating_sub(job.available_since_ms()),
             priority: job.priority,
         };
         if let Some(mut last) = self.starts.get_mut(worker) {
@@ -164,28 +151,21 @@ impl Overall {
 
 impl Activity {
     pub(super) fn started(&mut self, job: &Job, worker: &Name, now_ms: u64) {
-        let waited_ms = now_ms.saturating_sub(job.run_at_ms);
-        let last_work_ms = self.last_start.as_ref().map_or(0, |start| start.at_ms).max(self.last_end_ms);
-        if waited_ms.min(now_ms.saturating_sub(last_work_ms)) >= NEW_MS {
-            self.last_return_ms = now_ms;
-            self.last_absence_ms = waited_ms;
-        }
-        self.totals.started += 1;
         self.last_start_needed_labels = job.options.needs().next().is_some();
         self.last_start = Some(WorkerEvent { worker: worker.clone(), at_ms: now_ms });
     }
 
-    pub(super) fn completed(&mut self, job: JobId, attempt: &WorkerEvent, now_ms: u64) {
-        self.totals.completed += 1;
+    pub(super) fn completed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
+        self.completed += 1;
         self.last_completion_ms = now_ms;
         self.setbacks_in_a_row = 0;
         self.losses.completed(job, &attempt.worker);
         self.outcomes.push(false);
-        self.longest_run_ms = self.longest_run_ms.max(Some(now_ms.saturating_sub(attempt.at_ms)));
+        self.last_run_ms = Some(now_ms.saturating_sub(attempt.at_ms));
     }
 
     pub(super) fn failed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
-        let event = Series::of(job.id, Some(attempt.worker.clone()), self.totals.completed, now_ms);
+        let event = Series::of(job.id, Some(attempt.worker.clone()), self.completed, now_ms);
         let mut since_claim = job.history.iter().rev().take_while(|event| event.what != HistoryKind::Claimed);
         if since_claim.any(|event| event.what == HistoryKind::LeaseExpired) {
             // The jobs that ran together count once: a dead machine is no fault of their handler.
@@ -195,6 +175,7 @@ impl Activity {
             self.losses.lost_worker(event.clone());
         }
         self.setbacks_in_a_row += 1;
+        self.last_setback = job.setback();
         self.outcomes.push(true);
         self.losses.failed(event);
     }
@@ -205,7 +186,7 @@ impl Activity {
             self.losses.forget_discards();
         }
         overall.discarded.insert(job.id);
-        let event = Series::of(job.id, None, self.totals.completed, now_ms);
-        self.losses.discarded(event, job.discard_reason(), tolerated_ppm);
+        let event = Series::of(job.id, None, self.completed, now_ms);
+        self.losses.discarded(event, job, tolerated_ppm);
     }
 }

@@ -8,7 +8,7 @@ use super::Jobs;
 use crate::{
     index::{
         ordering::Line,
-        ready::{Lane, Route, oldest_ms},
+        ready::{Lane, Ready, Route},
         setbacks::{FlowId, FlowSetbacks},
     },
     job::Job,
@@ -27,19 +27,19 @@ pub struct Backlog<'a> {
     route: &'a str,
     pub queue: &'a str,
     pub jobs: u64,
-    /// Since when the oldest could run.
+    /// Since when the oldest has waited.
     pub oldest_ms: u64,
     /// Of the job that starts next.
     pub priority: u8,
 }
 
 impl<'a> Backlog<'a> {
-    fn of(route: &'a str, queue: &'a str, lane: &Lane) -> Option<Backlog<'a>> {
+    fn of(ready: &Ready, route: &'a str, queue: &'a str, lane: &Lane) -> Option<Backlog<'a>> {
         Some(Backlog {
             route,
             queue,
             jobs: lane.len() as u64,
-            oldest_ms: oldest_ms(lane)?,
+            oldest_ms: ready.oldest_ms(lane)?,
             priority: lane.first()?.priority,
         })
     }
@@ -65,7 +65,8 @@ impl Jobs {
     /// The backlogs of a flow: one for each set of labels.
     pub fn backlogs_of<'a>(&'a self, flow: &'a FlowId) -> impl Iterator<Item = Backlog<'a>> {
         let routes = self.ready.routes_of_queue_from(&flow.queue, &flow.handler);
-        let backlogs = routes.filter_map(|route| Backlog::of(route, &flow.queue, self.ready.lane(route, &flow.queue)?));
+        let backlogs = routes
+            .filter_map(|route| Backlog::of(&self.ready, route, &flow.queue, self.ready.lane(route, &flow.queue)?));
         backlogs.take_while(|backlog| backlog.handler() == flow.handler)
     }
 
@@ -84,7 +85,7 @@ impl Jobs {
                 let start = if *route == after.route { Excluded(&after.queue) } else { Unbounded };
                 lanes
                     .range::<Name, _>((start, Unbounded))
-                    .filter_map(move |(queue, lane)| Backlog::of(route, queue, lane))
+                    .filter_map(move |(queue, lane)| Backlog::of(&self.ready, route, queue, lane))
             },
         )
     }
@@ -106,6 +107,14 @@ impl Jobs {
     /// The number of available jobs that wait for others with the same key, by queue.
     pub fn held_by_keys(&self) -> impl Iterator<Item = (&Name, u64)> {
         self.lines.hidden_by_queue()
+    }
+
+    pub fn held_in(&self, queue: &str) -> u64 {
+        self.lines.hidden(queue)
+    }
+
+    pub fn lines_of<'a>(&'a self, queue: &'a str) -> impl Iterator<Item = &'a Line> {
+        self.lines.of_queue(queue)
     }
 
     /// The jobs that share the key of this one.

@@ -2,7 +2,7 @@
 //!
 //! A block only repeats what the records say. It covers *all* live jobs with the ids of its page, and storage deletes it when one of these ids
 //! is written again. A page gets none if one of its jobs has options other than its owner, is neither available nor scheduled,
-//! has had a setback, or has an owner and more than two events.
+//! has had a setback, was released, or has an owner and more than two events.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -55,7 +55,8 @@ impl Summary {
     pub(super) fn add(&mut self, job: &Job, digest: u64) {
         // The ledger charges the jobs of a block as new ones.
         let is_plain = job.options.is_empty() || job.options.is_plain() && job.history_len() <= FREE_EVENTS;
-        if !is_plain || job.setback().is_some() || !matches!(job.state, JobState::Available | JobState::Scheduled) {
+        let has_run = job.setback().is_some() || job.released_at_ms().is_some();
+        if !is_plain || has_run || !matches!(job.state, JobState::Available | JobState::Scheduled) {
             return;
         }
         self.digest = self.digest.wrapping_add(digest);

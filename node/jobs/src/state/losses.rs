@@ -2,14 +2,17 @@
 
 use raftdeck_types::{JobId, Name};
 
-use crate::{job::DiscardReason, limits::WHOLE_PPM};
+use crate::{
+    job::{DiscardReason, Job},
+    limits::WHOLE_PPM,
+};
 
 /// What handlers may discard on purpose, unless their queue says otherwise.
 const ON_PURPOSE_PPM: u32 = 100_000;
 
-/// Chance accounts for this many discards beyond the tolerated ones, and for this many standard deviations.
-const STRAY_DISCARDS: f64 = 4.0;
-const DEVIATIONS: f64 = 3.0;
+/// A queue that tolerates some discards has too many once they are as unlikely as five in a row are at a tolerance of 10 %. This is the
+/// logarithm of those odds.
+const LOG_ODDS_MAX: f64 = 11.5;
 
 /// Completions need to make up for at most this many discards, so that a long outage does not linger.
 const EXCESS_MAX: f64 = 20.0;
@@ -23,8 +26,7 @@ const PACED_FROM: u64 = 5;
 /// A series ends with a pause of so many of its mean intervals, within these bounds.
 const PAUSE_INTERVALS: u64 = 10;
 const PAUSE_MS_MIN: u64 = 20_000;
-const PAUSE_MS_MAX: u64 = 3_600_000;
-const PAUSE_MS_WITHOUT_PACE: u64 = 900_000;
+const PAUSE_MS_MAX: u64 = 900_000;
 
 /// The maximum of workers with a series, for each queue and handler.
 const SUSPECTS_MAX: usize = 6;
@@ -46,40 +48,34 @@ impl Series {
         Series { first_ms: now_ms, last_ms: now_ms, count: 1, last_job: job, worker, completed: [completed; 2] }
     }
 
+    pub fn completed_before(&self) -> u64 {
+        self.completed[0]
+    }
+
     pub fn completed_meanwhile(&self) -> u64 {
         self.completed[1] - self.completed[0]
     }
 
     pub fn mean_interval_ms(&self) -> u64 {
-        self.span_ms() / (self.count - 1).max(1)
+        self.last_ms.saturating_sub(self.first_ms) / (self.count - 1).max(1)
     }
 
     pub fn has_ended(&self, now_ms: u64) -> bool {
         let pause_ms = if self.count < PACED_FROM {
-            PAUSE_MS_WITHOUT_PACE
+            PAUSE_MS_MAX
         } else {
             self.mean_interval_ms().saturating_mul(PAUSE_INTERVALS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX)
         };
         now_ms.saturating_sub(self.last_ms) >= pause_ms
     }
 
-    /// Whether every job failed for a while, and the last several have completed. `completed` counts all jobs of the flow so far.
-    pub fn is_mended(&self, completed: u64, now_ms: u64) -> bool {
+    /// Whether jobs complete again and the series has ended. If every job failed, a few completions are enough to show that.
+    /// `completed` counts all jobs of the flow so far.
+    pub fn is_over(&self, completed: u64, now_ms: u64) -> bool {
+        let completed_since = completed - self.completed[1];
         let was_outage = self.count >= PACED_FROM && self.completed_meanwhile() == 0;
-        was_outage && completed >= self.completed[1] + PACED_FROM && now_ms >= self.last_ms + PAUSE_MS_MIN
-    }
-
-    fn span_ms(&self) -> u64 {
-        self.last_ms.saturating_sub(self.first_ms)
-    }
-
-    fn is_continued_by(&self, next: &Series) -> bool {
-        // Stray events long before would give a fast series too early a start.
-        let interval_ms = next.last_ms.saturating_sub(self.last_ms);
-        let is_stray = self.count < PACED_FROM
-            && self.span_ms() / self.count / PAUSE_INTERVALS > interval_ms.max(PAUSE_MS_MIN / 2);
-        let has_none_completed = next.completed[1] == self.completed[1];
-        has_none_completed || !(is_stray || self.has_ended(next.last_ms))
+        let is_fixed = was_outage && completed_since >= PACED_FROM && now_ms >= self.last_ms + PAUSE_MS_MIN;
+        is_fixed || (completed_since > 0 && self.has_ended(now_ms))
     }
 
     fn add(&mut self, next: Series) {
@@ -91,32 +87,38 @@ impl Series {
     }
 }
 
-/// A time in which more jobs were discarded than the queue tolerates. It ends when completions have made up for that.
+/// A time in which a larger share of the jobs was discarded than the queue tolerates. It ends when completions have made up for that.
 #[derive(Clone, Debug)]
 pub struct Discards {
     pub series: Series,
     /// That of the last one.
     pub reason: DiscardReason,
-    /// They are too many to be chance.
-    pub is_significant: bool,
+    /// Whether they have been too many for the tolerance. Without a tolerance, one is too many.
+    pub(super) is_excessive: bool,
     tolerated_share: f64,
     /// The discarded jobs less the tolerated ones.
     excess: f64,
+    in_a_row: u64,
+    /// All of them were runs of schedules, in a queue that declares no tolerance.
+    are_scheduled: bool,
 }
 
 impl Discards {
-    fn of(series: Series, reason: DiscardReason, tolerated_ppm: u32) -> Discards {
-        let tolerated_share = f64::from(tolerated_ppm) / f64::from(WHOLE_PPM);
-        Discards { series, reason, is_significant: false, tolerated_share, excess: 1.0 - tolerated_share }
+    /// Counts the discard that has just been added to the series.
+    fn count(&mut self, reason: DiscardReason) {
+        self.reason = reason;
+        self.in_a_row += 1;
+        self.excess = EXCESS_MAX.min(self.excess + 1.0 - self.tolerated_share);
+        self.is_excessive |= self.are_too_many(self.in_a_row, 0)
+            || self.are_too_many(self.series.count, self.series.completed_meanwhile());
     }
 
-    fn add(&mut self, event: Series, reason: DiscardReason) {
-        self.series.add(event);
-        self.reason = reason;
-        self.excess = EXCESS_MAX.min(self.excess + 1.0 - self.tolerated_share);
-        let tolerated = self.tolerated_share * (self.series.count + self.series.completed_meanwhile()) as f64;
-        let deviation = (tolerated * (1.0 - self.tolerated_share)).sqrt();
-        self.is_significant |= self.series.count as f64 > tolerated + STRAY_DISCARDS + DEVIATIONS * deviation;
+    fn are_too_many(&self, discarded: u64, completed: u64) -> bool {
+        let finished = (discarded + completed) as f64;
+        let log_odds = |jobs: u64, share: f64| jobs as f64 * (jobs.max(1) as f64 / (finished * share)).ln();
+        discarded as f64 > finished * self.tolerated_share
+            && log_odds(discarded, self.tolerated_share) + log_odds(completed, 1.0 - self.tolerated_share)
+                >= LOG_ODDS_MAX
     }
 }
 
@@ -147,17 +149,30 @@ impl Losses {
         self.on_purpose = None;
     }
 
-    pub(super) fn discarded(&mut self, event: Series, reason: DiscardReason, tolerated_ppm: Option<u32>) {
+    pub(super) fn discarded(&mut self, event: Series, job: &Job, tolerated_ppm: Option<u32>) {
+        let reason = job.discard_reason();
+        let are_scheduled = job.options.scheduled().is_some() && tolerated_ppm.unwrap_or(0) == 0;
         self.last_discarded = Some(event.last_job);
-        let is_strict = tolerated_ppm == Some(0);
         let (slot, tolerated_ppm) = match tolerated_ppm {
             None if reason == DiscardReason::NonRetryable => (&mut self.on_purpose, ON_PURPOSE_PPM),
             setting => (&mut self.discards, setting.unwrap_or(0)),
         };
-        match slot {
-            Some(discards) if discards.series.is_continued_by(&event) => discards.add(event, reason),
-            _ => *slot = Some(Discards { is_significant: is_strict, ..Discards::of(event, reason, tolerated_ppm) }),
+        slot.take_if(|earlier| earlier.is_excessive && earlier.series.is_over(event.completed[1], event.last_ms));
+        if let Some(discards) = slot {
+            discards.series.add(event.clone());
+            discards.are_scheduled &= are_scheduled;
         }
+        let tolerated_share = f64::from(tolerated_ppm) / f64::from(WHOLE_PPM);
+        let first = Discards {
+            series: event,
+            reason,
+            is_excessive: false,
+            tolerated_share,
+            excess: 0.0,
+            in_a_row: 0,
+            are_scheduled,
+        };
+        slot.get_or_insert(first).count(reason);
     }
 
     pub(super) fn lost_worker(&mut self, event: Series) {
@@ -177,12 +192,16 @@ impl Losses {
         }
     }
 
-    pub(super) fn completed(&mut self, job: JobId, worker: &Name) {
+    pub(super) fn completed(&mut self, job: &Job, worker: &Name) {
         for slot in [&mut self.discards, &mut self.on_purpose] {
             let Some(discards) = slot else { continue };
+            discards.in_a_row = 0;
             discards.excess -= discards.tolerated_share;
             // If it is the last discarded job, an operator has retried that, and now it works.
-            if discards.excess <= 0.0 || discards.series.last_job == job {
+            let was_retried = discards.series.last_job == job.id;
+            // A schedule has a problem of its own, which ends with its next good run.
+            let is_next_run = discards.are_scheduled && job.options.scheduled().is_some();
+            if discards.excess <= 0.0 || was_retried || is_next_run {
                 *slot = None;
             }
         }

@@ -175,7 +175,8 @@ impl Jobs {
     /// Changes a live job.
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
-        let due_since_ms = self.setbacks.due_since_ms(&job, at.now_ms);
+        let while_running_ms = self.setbacks.find(id);
+        let due_since_ms = self.setbacks.due_since_ms(&job, &self.limited, at.now_ms);
         self.setbacks.remove(&job);
         let attempt = job
             .lease
@@ -187,7 +188,7 @@ impl Jobs {
         if self.format.has(Feature::NotesOnDisk) {
             record.detach_long_notes();
         }
-        self.setbacks.insert(&job, Some(due_since_ms));
+        self.setbacks.insert(&job, if job.lease.is_some() { while_running_ms } else { Some(due_since_ms) });
         self.statistics.changed(&job, attempt.as_ref(), &self.limited, at);
         let job = self.put(job, at);
         parents.into_iter().for_each(|parent| self.release_result(parent));
@@ -198,7 +199,7 @@ impl Jobs {
     pub(crate) fn link_retry(&mut self, job: &Job, at: At) {
         let Some(id) = job.options.retry_of() else { return };
         let earlier = self.running(id).filter(|earlier| earlier.flow() == job.flow());
-        let due_since_ms = earlier.map(|earlier| self.setbacks.due_since_ms(earlier, at.now_ms));
+        let due_since_ms = earlier.map(|earlier| self.setbacks.due_since_ms(earlier, &self.limited, at.now_ms));
         if due_since_ms.is_some() {
             self.statistics.overall.continued.insert(id);
         }

@@ -146,6 +146,10 @@ pub(crate) struct Limited {
 footprint!(Limited { table, starts, sweeps, due, rooms, withheld }, fixed { withheld_total });
 
 impl QueueLimits {
+    pub fn has_rate(&self) -> bool {
+        self.rate.is_some() || self.rate_per_key.is_some()
+    }
+
     pub fn validate(&self) -> Result<(), Invalid> {
         for (what, limit) in [
             (Subject::NumberOfRunningJobs, self.running),

@@ -149,7 +149,7 @@ impl Statistics {
     fn started(&mut self, job: &Job, worker: &Name, at: At) {
         self.overall.started(worker, job, at.now_ms);
         let Some((flow, _)) = self.flow(job, at) else { return };
-        flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.run_at_ms));
+        flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.available_since_ms()));
         flow.activity.started(job, worker, at.now_ms);
     }
 
@@ -163,16 +163,14 @@ impl Statistics {
             JobState::Available => return,
             JobState::Scheduled => {
                 activity.setbacks_in_a_row += 1;
+                activity.last_setback = job.setback();
                 return;
             }
             JobState::Cancelled => {}
-            _ if is_done => activity.completed(job.id, attempt, at.now_ms),
+            _ if is_done => activity.completed(job, attempt, at.now_ms),
             _ => activity.failed(job, attempt, at.now_ms),
         }
         let run_ms = at.now_ms.saturating_sub(attempt.at_ms);
-        activity.last_end_ms = at.now_ms;
-        activity.totals.ended += 1;
-        activity.totals.run_ms = activity.totals.run_ms.saturating_add(run_ms);
         let minute = flow.at(at.now_ms);
         minute.run.add(run_ms);
         if is_done { minute.completed += 1 } else { minute.failed += 1 }
@@ -249,7 +247,7 @@ impl Jobs {
         self.statistics
             .flows
             .get(queue)
-            .is_some_and(|flows| flows.values().any(|flow| flow.activity.totals.started > 0))
+            .is_some_and(|flows| flows.values().any(|flow| flow.activity.last_start.is_some()))
     }
 
     /// Whether a job that was lost at that time has lately been deleted, or its queue tolerates another share of discards now.
@@ -265,11 +263,11 @@ impl Jobs {
         })
     }
 
-    /// The discards of a flow, unless an operator has deleted the last of them.
-    pub fn discards<'a>(&self, activity: &'a Activity) -> Vec<&'a Discards> {
+    /// The discards of a flow that its queue does not tolerate, unless an operator has deleted the last of them.
+    pub fn discards<'a>(&self, activity: &'a Activity) -> impl Iterator<Item = &'a Discards> {
         let is_kept =
             activity.losses.last_discarded.is_some_and(|job| self.statistics.overall.discarded.contains(&job));
-        if is_kept { activity.losses.discards().collect() } else { Vec::new() }
+        activity.losses.discards().filter(move |discards| is_kept && discards.is_excessive)
     }
 
     /// Whether the last finished job of a schedule is known to have completed.
