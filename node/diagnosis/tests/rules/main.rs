@@ -1,5 +1,6 @@
 //! Each rule with what raises it and what does not.
 
+mod causes;
 mod credentials;
 mod nodes;
 mod queues;
