@@ -42,8 +42,20 @@ const RATE: u32 = 5;
 /// How long the check at the end waits for a leader, at normal speed.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Short leases: jobs of a killed node continue elsewhere while the operator still watches.
-const LEASE_MS: u64 = 2_000;
+/// Long enough to outlast an election on a busy machine, and for most jobs to finish without a renewal. Short enough that the
+/// jobs of a killed node continue elsewhere while the operator still watches.
+pub(super) const LEASE_MS: u64 = 6_000;
+
+/// The demo is usually an unoptimized build that shares a laptop with a compiler, so a node may get no CPU time for longer than
+/// the default election timeout. A killed leader is still replaced quickly, because its followers see their connections close.
+const TIMING: Timing = Timing {
+    tick_ms: 50,
+    heartbeat_ms: 200,
+    election_min_ms: 1_000,
+    election_max_ms: 1_600,
+    always_wait: false,
+    message_delay_ms: 0,
+};
 
 #[derive(Debug, Args)]
 pub struct Demo {
@@ -78,6 +90,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     if args.slow {
         file.timing = Timing::slow_motion();
     } else {
+        file.timing = TIMING;
         file.executor.lease_ms = LEASE_MS;
     }
     if let Some(outer) = Outer::find()? {
@@ -121,7 +134,7 @@ fn find_terminal(place: &TabArgs, cluster_id: &str, out: &Out) -> Result<Option<
 
 /// Creates the cluster, and opens all its tabs before any node starts, so that their timers begin together.
 fn create(file: &ClusterFile, terminal: Option<&Terminal>) -> Result<Temporary, Failure> {
-    let nodes = Temporary::create("demo", None, file)?;
+    let nodes = Temporary::create_demo(file)?;
     if let Some(terminal) = terminal {
         for node in &nodes.directory.file.nodes {
             nodes.directory.open_tab(node, terminal)?;
@@ -153,7 +166,7 @@ async fn show(
         None
     } else {
         signals.or("demo", nodes.start()).await?;
-        let mut shop = super::shop::start(Arc::new(target.client()?), Arc::clone(&ledger), RATE, LEASE_MS);
+        let mut shop = super::shop::start(Arc::new(target.client()?), Arc::clone(&ledger), RATE);
         let ledger = Arc::clone(&ledger);
         let reader = reader.clone();
         shop.spawn(async move { ledger.keep_checking(&reader).await });

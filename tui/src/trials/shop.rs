@@ -14,13 +14,15 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
+use super::demo::LEASE_MS;
+
 const FIRST_ORDER: u64 = 1_000;
 
 /// Submits and runs this many jobs a second, and enters each into the ledger, until the result is dropped.
-pub(super) fn start(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32, lease_ms: u64) -> JoinSet<()> {
+pub(super) fn start(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for name in ["shop-1", "shop-2"] {
-        let worker = Worker::new(name, Arc::clone(&client), Options { lease_ms, ..Options::default() })
+        let worker = Worker::new(name, Arc::clone(&client), Options { lease_ms: LEASE_MS, ..Options::default() })
             .handle("charge_card", charge_card)
             .handle("send_mail", send_mail)
             .handle("resize_image", resize_image)

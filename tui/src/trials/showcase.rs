@@ -17,6 +17,8 @@ use raftdeck_shared::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
+use super::demo::LEASE_MS;
+
 /// The queue of the worker, which runs fewer jobs at a time than arrive.
 const QUEUE: &str = "video";
 const RUNNING_MAX: u32 = 2;
@@ -34,7 +36,7 @@ const LOCK_HELD_FOR: Duration = Duration::from_secs(8);
 pub(super) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
     let (client, keys) = (Arc::new(target.client()?), target.keys()?);
     let mut tasks = JoinSet::new();
-    let options = Options { queues: vec![QUEUE.into()], lease_ms: 4_000, ..Options::default() };
+    let options = Options { queues: vec![QUEUE.into()], lease_ms: LEASE_MS, ..Options::default() };
     let worker = Worker::new("encoder-1", Arc::clone(&client), options)
         .handle("encode_video", encode)
         .handle("publish_video", publish);

@@ -1,6 +1,10 @@
 //! The demo in a real terminal, with its nodes in tabs and panes.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use raftdeck_control::{
     cluster::Target,
@@ -8,15 +12,18 @@ use raftdeck_control::{
     ledger::{Ledger, Tally},
     read::Reader,
 };
-use raftdeck_shared::wire::NewJob;
+use raftdeck_shared::{cluster::Timing, system, wire::NewJob};
 use raftdeck_test_support::{
     admission,
     cluster::Cluster,
     directory::TestDirectory,
-    process,
+    process, report,
     wait::{block_for, wanted},
 };
-use rustix::process::{Signal, kill_process};
+use rustix::{
+    fs::statvfs,
+    process::{Signal, kill_process},
+};
 
 use super::terminal::{TIMEOUT, Terminal};
 
@@ -84,6 +91,38 @@ fn panes_outside_tmux_get_their_own_and_q_closes_everything() {
     assert!(screen.contains("Verdict: no job was lost, and none completed twice."), "{screen}");
     assert!(!nodes.iter().any(Process::is_alive));
     assert_eq!(demo.directories(), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn without_tmpdir_the_demo_is_in_memory_and_a_second_terminal_finds_it() {
+    let memory = Path::new("/dev/shm");
+    let has_room = statvfs(memory).is_ok_and(|space| space.f_bavail * space.f_frsize >= 2 << 30);
+    if !system::is_in_memory(memory) || !has_room {
+        return report::skip("it needs 2 GiB in /dev/shm");
+    }
+    admission::alone();
+    let Some(terminal) = Terminal::open("demo-memory", (120, 40)) else { return };
+    terminal.run(&format!("env -u TMPDIR XDG_CONFIG_HOME=/nowhere {RAFTDECK} demo --nodes 1; echo ended $?"));
+    terminal.until("the console", |screen| screen.contains("Try this"));
+
+    // Other demos may run on this machine, so this one is found by its node.
+    let own_processes = system::with_descendants([terminal.child().as_raw_pid().cast_unsigned()]);
+    let is_own = |directory: &ClusterDirectory| {
+        directory.process(&directory.file.nodes[0]).is_some_and(|node| own_processes.contains(&node.pid))
+    };
+    let paths = fs::read_dir(memory).unwrap().map(|entry| entry.unwrap().path());
+    let directory = paths.filter_map(|path| ClusterDirectory::open(&path).ok()).find(is_own).unwrap();
+    assert!(directory.file.timing.election_min_ms > Timing::default().election_max_ms);
+
+    // With several demos, the error names the directory of each.
+    let output = process::command(RAFTDECK).args(["--demo", "status"]).env_remove("TMPDIR").output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let address = directory.file.nodes[0].api.to_string();
+    assert!(text.contains(&address) || text.contains(directory.dir.to_str().unwrap()), "{text}");
+
+    terminal.keys(&["q"]);
+    terminal.until("the end", |screen| screen.contains("ended 0"));
+    assert!(!directory.dir.exists());
 }
 
 #[test]
