@@ -50,6 +50,17 @@ impl Leader {
         self.hand_over_if_disk_stalls(node);
     }
 
+    /// See [`Raft::ticks_until_due`](crate::Raft::ticks_until_due).
+    pub(crate) fn ticks_until_due(&self, node: &Node) -> u64 {
+        let next_heartbeat_at = self.heartbeat_at + u64::from(node.config.heartbeat_ticks);
+        let owes_messages = self.thrift.is_busy || self.owes_commit_index(node);
+        let may_stop_leading = node.commit > node.log.durable() || !self.hears_majority_at(node, next_heartbeat_at);
+        if owes_messages || may_stop_leading || self.may_change_members(node) {
+            return 1;
+        }
+        next_heartbeat_at.saturating_sub(node.now).max(1)
+    }
+
     /// Adds to the output what is waiting to be sent.
     pub(crate) fn send_pending(&mut self, node: &mut Node) {
         self.continue_transfer(node);
@@ -66,7 +77,13 @@ impl Leader {
 
     /// Whether this leader has heard a majority, itself included, within the longest election timeout.
     pub(crate) fn hears_majority(&self, node: &Node) -> bool {
-        let is_in_contact = |progress: &Progress| progress.last_contact_at().is_some_and(|at| node.is_recent(at));
+        self.hears_majority_at(node, node.now)
+    }
+
+    /// Whether that will still be true at this tick, if no further message arrives.
+    fn hears_majority_at(&self, node: &Node, tick: u64) -> bool {
+        let timeout = u64::from(node.config.election_ticks_max);
+        let is_in_contact = |progress: &Progress| progress.last_contact_at().is_some_and(|at| tick <= at + timeout);
         node.membership()
             .majority_of(|voter| voter == node.id() || self.counted(node, voter).is_some_and(is_in_contact))
     }

@@ -69,6 +69,26 @@ impl Raft {
         }
     }
 
+    /// How many ticks from now the next tick is needed on time; at least 1. The driver may deliver the ticks before it late, but
+    /// must deliver them before any other input. Any input can change the answer.
+    #[must_use]
+    pub fn ticks_until_due(&self) -> u64 {
+        if self.node.transfer.is_some() {
+            return 1;
+        }
+        match (&self.role, self.node.last_leader_contact_at) {
+            (Role::Leader(leader), _) => leader.ticks_until_due(&self.node),
+            // The next heartbeat normally wakes a follower. Once a heartbeat is overdue, the follower takes its ticks one by one.
+            // Otherwise a process that got no CPU time would count that whole time as silence of its leader.
+            (Role::Follower { leader: Some(_) }, Some(heard_at)) => {
+                let overdue_at = heard_at + 2 * u64::from(self.node.config.heartbeat_ticks);
+                let until_last_tick = self.node.election_timer.remaining(self.node.now).saturating_sub(1);
+                overdue_at.saturating_sub(self.node.now).min(until_last_tick).max(1)
+            }
+            (Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. }, _) => 1,
+        }
+    }
+
     /// A message arrived.
     pub fn receive(&mut self, envelope: Envelope) {
         assert_eq!(envelope.to, self.node.id(), "a message for another node was delivered here");

@@ -153,6 +153,14 @@ impl Leader {
         }
     }
 
+    /// Whether [`Leader::maintain_members`] is waiting for a chance to change the membership.
+    pub(crate) fn may_change_members(&self, node: &Node) -> bool {
+        let membership = node.membership();
+        !self.new_directories.is_empty()
+            || membership.voters.iter().any(|voter| !membership.storages.contains_key(voter))
+            || membership.learners.values().any(|learner| learner.promote || learner.storage.is_none())
+    }
+
     /// The membership in which members are bound to the data directories that they speak from; `None` if there is
     /// nothing to add.
     fn with_directories(&self, node: &Node) -> Option<Membership> {

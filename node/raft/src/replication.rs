@@ -52,6 +52,11 @@ impl Leader {
         }
     }
 
+    /// Whether the next tick sends the commit index to a follower.
+    pub(crate) fn owes_commit_index(&self, node: &Node) -> bool {
+        self.followers.values().any(|progress| progress.lacks_commit(node.commit))
+    }
+
     /// A follower has the log up to `index` on its disk.
     pub(crate) fn handle_appended(&mut self, node: &mut Node, peer: NodeId, message: u64, index: Index, damaged: bool) {
         if index > node.log.last().0 {

@@ -12,6 +12,7 @@ mod retention_bytes;
 mod scenarios;
 mod scheduler;
 mod sessions;
+mod sleep;
 mod slow_links;
 mod slow_state;
 mod snapshots;

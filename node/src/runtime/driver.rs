@@ -109,6 +109,7 @@ impl Driver {
         let mut ticks = Ticks::new(self.setup.started, self.setup.cluster.timing);
         let mut stops = stop.clone();
         let mut stopped = std::pin::pin!(async move { stops.wait_for(|stop| *stop).await.is_ok() });
+        let mut fault_changes = self.faults.changed();
         loop {
             if self.faults.holds_replica() {
                 self.wait_while_paused(&mut stop).await;
@@ -119,6 +120,8 @@ impl Driver {
             tokio::select! {
                 biased;
                 _ = &mut stopped => break,
+                // A pause must begin now, and not after the next event.
+                Ok(()) = fault_changes.changed() => continue,
                 Some(done) = self.log_task.next() => self.scheduler.finished(self.now_ms(), done?),
                 Some(done) = self.other_tasks.next() => {
                     may_read = !matches!(done, Ok(Done::State(_)));

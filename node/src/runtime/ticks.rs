@@ -1,7 +1,7 @@
 //! The timer of a driver.
 //!
-//! All drivers of a node count from the same instant, so they wake together and their heartbeats share a frame. An idle driver
-//! sleeps for several ticks, and gets them all when it wakes.
+//! All drivers of a node count from the same instant, so they wake together and their heartbeats share a frame. A driver
+//! sleeps until the scheduler's next deadline, and gets all the ticks that have passed when it wakes.
 
 use std::{pin::Pin, time::Duration};
 
@@ -43,7 +43,8 @@ impl Ticks {
     pub(super) async fn wait(&mut self, count: u64) {
         let next = self.last + count;
         if std::mem::replace(&mut self.next, next) != next {
-            self.timer.as_mut().reset(self.origin + Duration::from_millis(next * self.tick_ms));
+            // A new timer, because after `Sleep::reset` to a later time the runtime would still wake at the old one.
+            self.timer.set(sleep_until(self.origin + Duration::from_millis(next * self.tick_ms)));
         }
         if cluster_time::is_controlled() {
             cluster_time::sleep_until(self.timer.deadline()).await;

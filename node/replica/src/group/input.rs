@@ -21,6 +21,8 @@ impl Ticket {
 pub enum Input {
     /// A tick of the clock.
     Tick,
+    /// The host has slept through this many ticks. They only advance the timers, and a [`Input::Tick`] follows to do what is due.
+    SkippedTicks(u64),
     /// The wall clock of this node, or of a peer that sent a message, showed this unix time in milliseconds.
     Clock(NodeId, u64),
     /// This node, or a peer that sent a message, is low on disk space, or is not.

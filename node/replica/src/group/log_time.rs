@@ -123,9 +123,10 @@ impl LogTime {
         self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).read(started, now_ms);
     }
 
-    /// Forgets the clocks of the nodes that were not heard for an election timeout, at each tick.
-    pub(super) fn expire_readings(&mut self) {
-        self.clocks.values_mut().for_each(|clock| clock.silent_ticks += 1);
+    /// Ticks have passed. Forgets the clocks of the nodes that were not heard for an election timeout.
+    pub(super) fn count_ticks(&mut self, count: u64) {
+        self.leaderless_ticks += count; // `compare` resets it if there is a leader.
+        self.clocks.values_mut().for_each(|clock| clock.silent_ticks += count);
         self.clocks.retain(|_, clock| clock.silent_ticks <= self.election_ticks_max);
     }
 
@@ -179,9 +180,14 @@ impl LogTime {
         self.clock_of(node).is_some_and(|clock| clock.abs_diff(right) < OFF_MS)
     }
 
+    /// The log time now, if no clock has been set since the last call of [`LogTime::now`].
+    pub(super) fn estimate(&self, now_ms: u64) -> u64 {
+        self.log_ms + (now_ms - self.at_ms)
+    }
+
     /// The log time now, for a leader to stamp.
     pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
-        let running = self.log_ms + (now_ms - self.at_ms);
+        let running = self.estimate(now_ms);
         let slowed = running - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
         let right = self.majority(membership).map_or(running, |started| now_ms.saturating_add_signed(started));
         (self.log_ms, self.at_ms) = (right.max(slowed), now_ms);
@@ -191,7 +197,7 @@ impl LogTime {
     /// Entries were applied, and the state machine has this log time. The time of a leader runs on, as it has stamped
     /// these entries earlier.
     pub(super) fn applied(&mut self, log_ms: u64, leads: bool, now_ms: u64) {
-        if !leads || self.log_ms + (now_ms - self.at_ms) < log_ms {
+        if !leads || self.estimate(now_ms) < log_ms {
             (self.log_ms, self.at_ms) = (log_ms, now_ms);
         }
     }
@@ -200,7 +206,6 @@ impl LogTime {
     pub(super) fn compare(&mut self, raft: &Raft, now_ms: u64) {
         let leads = raft.role() == RoleKind::Leader;
         let Some(leader) = raft.leader() else {
-            self.leaderless_ticks += 1;
             return; // The last comparison holds until there is a leader.
         };
         self.leaderless_ticks = 0;
@@ -225,6 +230,11 @@ impl LogTime {
     /// By how much this node's clock is ahead, or behind if negative; 0 if it is right.
     pub(super) fn off_by_ms(&self) -> i64 {
         self.off_by_ms
+    }
+
+    /// Whether this node's clock differed from the others at the last comparison, even if only briefly.
+    pub(super) fn is_own_clock_suspect(&self) -> bool {
+        self.off_since_ms.is_some()
     }
 
     /// Whether the other nodes are to campaign first.
@@ -323,7 +333,7 @@ mod tests {
         let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
         group.at(0, [right, right, ahead]);
         for _ in 0..=60 {
-            group.0.expire_readings();
+            group.0.count_ticks(1);
             group.at(0, [right, right, None]);
         }
         assert_eq!(group.at(0, [right, ahead, None]), 0);

@@ -89,11 +89,17 @@ impl LongPolls {
         self.proposed.remove(&ticket);
     }
 
-    /// Removes some long polls whose clients are gone.
-    pub(super) fn sweep(&mut self, is_gone: &mut impl FnMut(Ticket) -> bool) {
-        let next = self.waiting.range(Ticket(self.swept_to)..).take(SWEPT_MAX);
+    /// The tick at which the first waiting long poll ends.
+    pub(super) fn first_end(&self) -> Option<u64> {
+        self.by_end.first().map(|(until_tick, _)| *until_tick)
+    }
+
+    /// Removes some long polls whose clients are gone. It looks at [`SWEPT_MAX`] of them for each tick that has passed.
+    pub(super) fn sweep(&mut self, ticks: u64, is_gone: &mut impl FnMut(Ticket) -> bool) {
+        let count = (SWEPT_MAX * ticks as usize).clamp(SWEPT_MAX, AT_ONCE_MAX);
+        let next = self.waiting.range(Ticket(self.swept_to)..).take(count);
         let next: Vec<Ticket> = next.map(|(ticket, _)| *ticket).collect();
-        self.swept_to = next.get(SWEPT_MAX - 1).map_or(0, |last| last.0 + 1);
+        self.swept_to = next.get(count - 1).map_or(0, |last| last.0 + 1);
         for ticket in next.into_iter().filter(|ticket| is_gone(*ticket)) {
             self.take(ticket);
         }

@@ -48,6 +48,11 @@ impl StallDetector {
         StallDetector { election_ticks, ..StallDetector::default() }
     }
 
+    /// Counts ticks that the host has slept through.
+    pub(super) fn count_ticks(&mut self, count: u64) {
+        self.now.tick += count;
+    }
+
     pub(super) fn tick(&mut self, raft: &Raft, now_ms: u64) {
         self.now = Moment { tick: self.now.tick + 1, ms: now_ms };
         let (last, _) = raft.log().last();

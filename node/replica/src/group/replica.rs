@@ -265,6 +265,7 @@ impl Replica {
             match input {
                 Input::Clock(node, unix_ms) => self.log_time.read(node, unix_ms, now_ms),
                 Input::DiskSpace(node, low) => self.disk_spaces.heard(node, low),
+                Input::SkippedTicks(count) => self.skip_ticks(count, &mut is_gone),
                 Input::Tick => {
                     self.ticks += 1;
                     self.compare_clocks(now_ms);
@@ -280,7 +281,7 @@ impl Replica {
                     let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
                     self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
                     let applied = Index(self.machine.applied());
-                    self.long_polls.sweep(&mut is_gone);
+                    self.long_polls.sweep(1, &mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
                     if self.time_matters(now_ms, &proposals) {
                         self.join(&mut proposals, now_ms, None, Call::of(Op::TICK));
@@ -366,6 +367,34 @@ impl Replica {
         effects
     }
 
+    fn skip_ticks(&mut self, count: u64, is_gone: &mut impl FnMut(Ticket) -> bool) {
+        self.log_time.count_ticks(count);
+        self.progress.count_ticks(count);
+        self.long_polls.sweep(count, is_gone);
+        for _ in 0..count {
+            self.ticks += 1;
+            self.raft.tick();
+            self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
+        }
+    }
+
+    /// How many ticks from now a request or the state machine needs a tick; `None` if neither is waiting for a time. This does
+    /// not include the timers of the core.
+    #[must_use]
+    pub fn ticks_until_due(&self, now_ms: u64, tick_ms: u64) -> Option<u64> {
+        if self.raft.role() != RoleKind::Leader {
+            // A former leader gives up its requests at a tick.
+            return (self.unanswered() > 0).then_some(1);
+        }
+        if self.log_time.is_own_clock_suspect() {
+            return Some(1); // This leader may have to hand over.
+        }
+        let of_long_polls = self.long_polls.first_end().map(|tick| tick.saturating_sub(self.ticks));
+        let log_ms = self.log_time.estimate(now_ms);
+        let of_machine = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(log_ms).div_ceil(tick_ms));
+        of_long_polls.into_iter().chain(of_machine).min()
+    }
+
     /// Whether this release can apply an entry.
     #[must_use]
     pub fn can_read(entry: &Entry) -> bool {
@@ -406,7 +435,7 @@ impl Replica {
 
     /// Lets another node lead if this node's clock is off.
     fn compare_clocks(&mut self, now_ms: u64) {
-        self.log_time.expire_readings();
+        self.log_time.count_ticks(1);
         self.log_time.compare(&self.raft, now_ms);
         self.raft.let_others_campaign(self.log_time.lets_others_lead());
         if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {

@@ -97,7 +97,7 @@ impl Admission {
             } else if !((proposal.wait.is_some() || proposal.op.adds_data()) && is_gone(ticket)) {
                 admitted_bytes += proposal.op.weight_bytes();
                 self.gates.holds_new_data |= is_log_crowded(cx, admitted_bytes);
-                propose(cx, ticket, proposal);
+                propose(cx, ticket, proposal, has_ticked);
             }
         }
         cx.inputs[first_tick..].rotate_left(from_tick);
@@ -166,11 +166,16 @@ fn new_data_bytes_max(cx: &Context) -> usize {
     (cx.settings.raft.uncommitted_bytes_max / 2).min(IN_FLIGHT_BYTES_MAX)
 }
 
-fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>) {
+/// With `precedes_tick`, the replica sees the request before a tick that has already passed.
+fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>, precedes_tick: bool) {
     cx.inputs.push(match proposal.wait {
         None => Input::Request(ticket, proposal.into_call()),
         Some(wait) => {
-            let ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.into());
+            let mut ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.into());
+            // That tick must not shorten the wait. The shortest wait stays as it is, because it means that the client is stopping.
+            if precedes_tick && ticks > 1 {
+                ticks += 1;
+            }
             Input::Wait(ticket, proposal.into_call(), u64::try_from(ticks).unwrap_or(u64::MAX))
         }
     });

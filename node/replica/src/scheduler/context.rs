@@ -94,7 +94,7 @@ impl Context {
     }
 
     /// Whether this is one of several groups, and only exchanges heartbeats or has no replica here.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(super) fn is_idle_among_groups(&self) -> bool {
         let raft = self.raft();
         let needs_no_election = || self.leads() || raft.in_touch() || !raft.membership().contains(raft.id());
         self.settings.has_other_groups && raft.log().last().0 == self.persisted && needs_no_election()

@@ -21,6 +21,7 @@
 //! | `resync`, `replacement` | whether a replica may be given up, and the order of the steps that replace it |
 //! | `handover` | when a leader with a bad disk or slow links lets another node lead |
 //! | `distance` | whether another voter has much faster links to a majority |
+//! | `sleep` | how long the host may sleep if nothing happens |
 //! | `budget` | the share of this group in the memory of each node |
 //!
 //! Invariants:
@@ -48,6 +49,7 @@ mod run;
 mod scrubbing;
 mod sending;
 mod settings;
+mod sleep;
 mod space;
 mod state_writes;
 mod thawing;
@@ -234,7 +236,7 @@ impl Scheduler {
         self.cx.inputs.push(input);
     }
 
-    /// Ticks have passed. `unix_ms` is the wall clock. With `has_slept`, the process has not run for an election timeout.
+    /// One or more ticks have passed. `unix_ms` is the wall clock. With `has_slept`, the process has not run for an election timeout.
     pub fn tick(&mut self, count: u64, has_slept: bool, unix_ms: u64, disk: DiskSpace) {
         self.cx.disk = disk;
         if self.replacement.is_some() {
@@ -244,8 +246,8 @@ impl Scheduler {
         self.handover.count_ticks(count, self.is_state_busy());
         let node = self.cx.raft().id();
         let readings = [Input::Clock(node, unix_ms), Input::DiskSpace(node, disk.is_low().then_some(disk))];
-        let ticks =
-            has_slept.then_some(Input::Slept).into_iter().chain(readings).chain((0..count).map(|_| Input::Tick));
+        let skipped = (count > 1).then(|| Input::SkippedTicks(count - 1));
+        let ticks = has_slept.then_some(Input::Slept).into_iter().chain(readings).chain(skipped).chain([Input::Tick]);
         // The ticks have passed before the other inputs arrived.
         self.cx.inputs.splice(..0, ticks);
     }
@@ -488,25 +490,6 @@ impl Scheduler {
             || self.may_wake
             || self.cx.replica.has_unapplied()
             || self.admission.has_due(&self.cx, self.holds_new_data())
-    }
-
-    /// For how many ticks the host may sleep, after the tick with this number. All groups of a node count from the same instant.
-    #[must_use]
-    pub fn sleep_ticks(&self, last_tick: u64) -> u64 {
-        if !self.cx.is_idle() || !self.admission.is_empty() {
-            return 1;
-        }
-        let heartbeat = u64::from(self.cx.settings.raft.heartbeat_ticks);
-        let election = u64::from(self.cx.settings.raft.election_ticks_min);
-        let until_multiple_of = |stride: u64| stride - last_tick % stride;
-        match self.cx.raft().election_clock() {
-            // An idle leader wakes three times within an election timeout, together with the other leaders of this node.
-            None => until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
-            // Heartbeats wake a follower. Without them it wakes before its timeout: late elections would tie more often.
-            Some((left, _)) if self.cx.raft().in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
-            // This node is not a member, so it starts no election.
-            Some(_) => until_multiple_of(election),
-        }
     }
 
     #[must_use]

@@ -19,8 +19,13 @@ pub(super) struct Scrubbing {
 }
 
 impl Scrubbing {
+    /// When the next step is due; `None` if scrubbing is off, or the database is empty.
+    pub(super) fn next_due_ms(&self, cx: &Context) -> Option<u64> {
+        (cx.settings.pacing.scrub_bytes_per_s > 0 && cx.persisted > Index(0)).then_some(self.due_ms)
+    }
+
     pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
-        if cx.now_ms < self.due_ms || cx.settings.pacing.scrub_bytes_per_s == 0 || cx.persisted == Index(0) {
+        if cx.now_ms < self.next_due_ms(cx)? {
             return None;
         }
         // If the step fails, the next pass begins after the usual pause.

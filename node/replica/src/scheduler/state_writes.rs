@@ -48,14 +48,32 @@ pub(super) struct StateWrites {
 }
 
 impl StateWrites {
-    pub(super) fn next_task(&mut self, cx: &mut Context, has_ticked: bool) -> Option<StateTask> {
+    /// The end of the pause after the last write.
+    fn due_ms(&self, cx: &Context) -> u64 {
         let factor = if self.churn_jobs >= CHURN_JOBS_MIN { CHURN_INTERVAL_FACTOR } else { 1 };
+        (self.begun_ms + factor * cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX))
+    }
+
+    /// Whether the changes are so large that the next tick writes them, without waiting for the end of the pause.
+    fn has_large_changes(&self, cx: &Context) -> bool {
         let early_bytes = (EARLY_WRITE_BYTES + self.churn_jobs * CHURN_JOB_BYTES).min(EARLY_WRITE_BYTES_MAX);
-        let due_ms =
-            (self.begun_ms + factor * cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX));
+        cx.replica.next_write_bytes() >= early_bytes
+    }
+
+    /// When the next write is due; `None` if there is nothing to write or delete.
+    pub(super) fn next_due_ms(&self, cx: &Context) -> Option<u64> {
+        let has_changes = Index(cx.replica.machine().applied()) > cx.persisted;
+        if !cx.replica.is_state_usable() || (!has_changes && self.continue_at_ms.is_none()) {
+            return None;
+        }
+        Some(if self.has_large_changes(cx) { cx.now_ms } else { self.due_ms(cx) })
+    }
+
+    pub(super) fn next_task(&mut self, cx: &mut Context, has_ticked: bool) -> Option<StateTask> {
+        let due_ms = self.due_ms(cx);
         // A write is due at a tick. If the database was busy at that tick, it is due as soon as the database is free.
         let is_due = cx.now_ms >= if has_ticked { due_ms } else { due_ms + 2 * cx.settings.tick_ms };
-        let is_large = has_ticked && cx.replica.next_write_bytes() >= early_bytes;
+        let is_large = has_ticked && self.has_large_changes(cx);
         if !cx.replica.is_state_usable() || !(is_due || is_large || cx.replica.is_state_behind()) {
             return None;
         }

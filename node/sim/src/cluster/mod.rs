@@ -151,6 +151,9 @@ struct Up {
     /// Inputs that wait while the process is paused; `None` while it runs.
     paused: Option<Vec<Input>>,
     paused_at: u64,
+    /// The number of the last tick that the scheduler got, and how many ticks the node has slept through since.
+    last_tick: u64,
+    slept_ticks: u64,
 }
 
 impl Up {
@@ -389,9 +392,11 @@ impl Cluster {
             return Ok(());
         }
         self.sync_mark(node);
-        let (unix_ms, disk) = (self.wall_ms(node), self.disk_space(node));
-        if let Some(up) = self.up_mut(node) {
-            up.scheduler.tick(1, false, unix_ms, disk);
+        let Some(up) = self.up_mut(node) else { return Ok(()) };
+        up.slept_ticks += 1;
+        // As a server does, the node sleeps until its next deadline or event.
+        if up.slept_ticks < up.scheduler.sleep_ticks(up.last_tick) {
+            return Ok(());
         }
         self.run_scheduler(node)
     }

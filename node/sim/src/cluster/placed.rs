@@ -13,11 +13,15 @@ use crate::{disk::Started, violation::Violation};
 
 /// What a replica had to do.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Work {
+pub struct Work {
     /// Messages that were sent to it, except heartbeats.
-    pub(crate) messages: u64,
+    pub messages: u64,
+    /// Heartbeats, and replies to them, that were sent to it.
+    pub heartbeats: u64,
     /// Entries that it wrote.
-    pub(crate) entries: u64,
+    pub entries: u64,
+    /// How often a timer or an event woke it.
+    pub wakeups: u64,
 }
 
 impl Cluster {
@@ -81,7 +85,9 @@ impl Cluster {
         self.is_running(id) && (id == caller || !(is_cut(id, caller) || is_cut(caller, id)))
     }
 
-    pub(crate) fn work(&self, id: NodeId) -> Work {
+    /// What the replica of a node has done so far.
+    #[must_use]
+    pub fn work(&self, id: NodeId) -> Work {
         self.nodes[&id].work
     }
 

@@ -138,6 +138,8 @@ impl Cluster {
             steering: BTreeSet::new(),
             paused: None,
             paused_at: 0,
+            last_tick: 0,
+            slept_ticks: 0,
         });
         self.note_start(id)?;
         self.tell_formats(id);

@@ -13,7 +13,7 @@ use raftdeck_replica::{
 use raftdeck_scenario::messages::Traffic;
 use raftdeck_types::ordered::Collect as _;
 
-use super::{Cluster, Scheduled, event::ClusterEvent, network::traffic_of, tasks::Lane};
+use super::{Cluster, Node, Scheduled, event::ClusterEvent, network::traffic_of, tasks::Lane};
 use crate::violation::Violation;
 
 impl Cluster {
@@ -47,12 +47,25 @@ impl Cluster {
 
     /// Runs a scheduler until it waits for something.
     pub(super) fn run_scheduler(&mut self, id: NodeId) -> Result<(), Violation> {
+        self.wake(id);
         loop {
             let instant = self.run_once(id)?;
             instant.iter().try_for_each(|lane| self.end_task(id, *lane))?;
             if self.scheduler(id).is_none_or(|scheduler| instant.is_empty() && !scheduler.has_work()) {
                 return Ok(());
             }
+        }
+    }
+
+    /// Gives a scheduler the ticks that its node has slept through.
+    fn wake(&mut self, id: NodeId) {
+        let (unix_ms, disk) = (self.wall_ms(id), self.disk_space(id));
+        let Some(Node { up: Some(up), work, .. }) = self.nodes.get_mut(&id) else { return };
+        work.wakeups += 1;
+        let count = std::mem::take(&mut up.slept_ticks);
+        if count > 0 {
+            up.last_tick += count;
+            up.scheduler.tick(count, false, unix_ms, disk);
         }
     }
 
@@ -235,7 +248,11 @@ impl Cluster {
         for (delay_us, envelope) in arrivals {
             if let Some(node) = self.nodes.get_mut(&envelope.to) {
                 node.is_needed = true;
-                node.work.messages += u64::from(traffic_of(&envelope.body) != Traffic::Heartbeats);
+                if traffic_of(&envelope.body) == Traffic::Heartbeats {
+                    node.work.heartbeats += 1;
+                } else {
+                    node.work.messages += 1;
+                }
                 self.schedule(delay_us, envelope.to, Scheduled::Arrive(Box::new(envelope)));
             }
         }

@@ -70,9 +70,15 @@ impl Replica {
         self.raft.role() == RoleKind::Leader
             && self.tick_in_flight.is_none()
             && !proposals.iter().any(Proposal::is_tick)
-            && (self.comparison.is_behind(Index(self.machine.applied()))
-                || self.machine.awaits_epoch()
-                || self.machine.service().next_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms)))
+            && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms))
+    }
+
+    /// The log time from which the log needs a tick entry.
+    pub(super) fn tick_due_ms(&self) -> Option<u64> {
+        if self.comparison.is_behind(Index(self.machine.applied())) || self.machine.awaits_epoch() {
+            return Some(0);
+        }
+        self.machine.service().next_due_ms()
     }
 
     /// The time stamp of an entry that is proposed now.

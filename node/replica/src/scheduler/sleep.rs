@@ -1,0 +1,63 @@
+//! How long the host may sleep if nothing happens.
+//!
+//! The host wakes for the earliest deadline: a heartbeat, an election timeout, the end of a long poll, a job or lease that is
+//! due, or the next task on the state database. If an event wakes the host sooner, the host first reports the ticks that have passed.
+//!
+//! Timeouts of a second or more, such as those of snapshots and repairs, need no deadline here. The heartbeats wake every member
+//! of a group, and each run checks those timeouts.
+
+use super::Scheduler;
+
+impl Scheduler {
+    /// For how many ticks the host may sleep, after the tick with this number. All groups of a node count from the same instant.
+    #[must_use]
+    pub fn sleep_ticks(&self, last_tick: u64) -> u64 {
+        if self.needs_each_tick() {
+            return 1;
+        }
+        let of_core = if self.cx.is_idle_among_groups() { self.idle_group_ticks(last_tick) } else { self.core_ticks() };
+        if of_core == 1 {
+            return 1;
+        }
+        let tick_ms = self.cx.settings.tick_ms;
+        let of_replica = self.cx.replica.ticks_until_due(self.cx.now_ms - self.replica_since_ms, tick_ms);
+        let of_state = self.state_task_due_ms().map(|due_ms| due_ms.saturating_sub(self.cx.now_ms).div_ceil(tick_ms));
+        of_replica.into_iter().chain(of_state).fold(of_core, u64::min).max(1)
+    }
+
+    fn needs_each_tick(&self) -> bool {
+        !self.admission.is_empty()
+            || !self.cx.inputs.is_empty()
+            || !self.repairs.is_empty()
+            || self.receiving.is_active()
+            || self.is_replacing()
+    }
+
+    fn core_ticks(&self) -> u64 {
+        // In a demonstration, the audience watches the election timers run down.
+        if self.cx.settings.raft.always_wait { 1 } else { self.cx.raft().ticks_until_due() }
+    }
+
+    /// A node may have many idle groups, so these sleep longer than their cores ask for.
+    fn idle_group_ticks(&self, last_tick: u64) -> u64 {
+        let heartbeat = u64::from(self.cx.settings.raft.heartbeat_ticks);
+        let election = u64::from(self.cx.settings.raft.election_ticks_min);
+        let until_multiple_of = |stride: u64| stride - last_tick % stride;
+        match self.cx.raft().election_clock() {
+            // An idle leader wakes three times within an election timeout, together with the other leaders of this node.
+            None => until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
+            // Heartbeats wake a follower. Without them it wakes before its timeout: late elections would tie more often.
+            Some((left, _)) if self.cx.raft().in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
+            // This node is not a member, so it starts no election.
+            Some(_) => until_multiple_of(election),
+        }
+    }
+
+    /// When the state database has its next task. While it is busy, the end of the current task wakes the host.
+    fn state_task_due_ms(&self) -> Option<u64> {
+        if self.is_state_busy() {
+            return None;
+        }
+        self.state_writes.next_due_ms(&self.cx).into_iter().chain(self.scrubbing.next_due_ms(&self.cx)).min()
+    }
+}
