@@ -245,6 +245,16 @@ impl Raft {
         }
     }
 
+    /// No follower is waiting to apply this committed entry. A leader then sends no message just to report its commit, and the
+    /// followers learn of it with the next append or heartbeat.
+    pub fn commit_can_wait(&mut self, index: Index) {
+        let Role::Leader(Leader { unhurried, .. }) = &mut self.role else { return };
+        if unhurried.last.next() != index {
+            unhurried.after = index.prev();
+        }
+        unhurried.last = index;
+    }
+
     /// From now on, heartbeats and their replies say this about the state machine.
     pub fn say_state(&mut self, state: Option<StateHash>) {
         self.node.state = state;

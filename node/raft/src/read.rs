@@ -36,6 +36,7 @@ impl Raft {
         node.last_read = ReadId(node.last_read.0 + 1);
         let read = WaitingRead { token: node.last_read, asked_at: node.now, round: None };
         leader.reads.waiting.push_back(read);
+        leader.unhurried.from_tick = node.now + u64::from(node.config.heartbeat_ticks);
         Ok(read.token)
     }
 

@@ -12,8 +12,10 @@
 //! - an acknowledgement leaves when the entries are on the follower's disk.
 
 use crate::{
-    Append, Body, Cause, Entry, EntryKind, Index, NodeId, Observation, ReadRound, Rejection, Sending, node::Node,
-    progress::Progress, role::Leader,
+    Append, Body, Cause, Entry, EntryKind, Index, NodeId, Observation, ReadRound, Rejection, Sending,
+    node::Node,
+    progress::Progress,
+    role::{Leader, Unhurried},
 };
 
 /// The leader's side.
@@ -45,8 +47,9 @@ impl Leader {
     /// not at each commit, because the next append of a busy leader comes sooner, and a message of its own would cost
     /// as much as one with entries.
     pub(crate) fn send_commit_index(&mut self, node: &mut Node) {
+        let awaited = self.awaited_commit(node);
         for (peer, progress) in &mut self.followers {
-            if progress.lacks_commit(node.commit) {
+            if progress.lacks_commit(awaited) {
                 node.send_heartbeat(*peer, progress, self.reads.round);
             }
         }
@@ -54,7 +57,14 @@ impl Leader {
 
     /// Whether the next tick sends the commit index to a follower.
     pub(crate) fn owes_commit_index(&self, node: &Node) -> bool {
-        self.followers.values().any(|progress| progress.lacks_commit(node.commit))
+        let awaited = self.awaited_commit(node);
+        self.followers.values().any(|progress| progress.lacks_commit(awaited))
+    }
+
+    /// The last committed entry that a follower may be waiting for.
+    fn awaited_commit(&self, node: &Node) -> Index {
+        let Unhurried { after, last, from_tick } = self.unhurried;
+        if last == node.commit && node.now >= from_tick { after } else { node.commit }
     }
 
     /// A follower has the log up to `index` on its disk.
@@ -301,7 +311,63 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::test_leader::TestLeader;
+    use bytes::Bytes;
+
+    use crate::{Body, test_leader::TestLeader};
+
+    /// Commits an entry for each element, which says whether its commit can wait.
+    fn leader_with(can_wait: &[bool]) -> TestLeader {
+        let mut leader = TestLeader::new();
+        (0..5).for_each(|_| leader.tick());
+        for can_wait in can_wait {
+            leader.raft.propose(vec![Bytes::new()]).unwrap();
+            leader.commit();
+            if *can_wait {
+                leader.raft.commit_can_wait(leader.raft.commit());
+            }
+        }
+        leader
+    }
+
+    fn ticks_until_commit_is_sent(leader: &mut TestLeader) -> u64 {
+        let index = leader.raft.commit();
+        for ticks in 1..100 {
+            leader.raft.tick();
+            let sent = leader.raft.take_output().send_now;
+            if sent.iter().any(|sent| matches!(sent.body, Body::Heartbeat { commit, .. } if commit == index)) {
+                return ticks;
+            }
+        }
+        panic!("the commit index was never sent");
+    }
+
+    #[test]
+    fn a_commit_that_can_wait_is_sent_with_the_next_heartbeat() {
+        let mut leader = leader_with(&[true]);
+        let heartbeat_ticks = leader.raft.ticks_until_due();
+        assert!(heartbeat_ticks > 1);
+        assert_eq!(ticks_until_commit_is_sent(&mut leader), heartbeat_ticks);
+        assert_eq!(ticks_until_commit_is_sent(&mut leader_with(&[true, false])), 1);
+    }
+
+    #[test]
+    fn a_commit_does_not_wait_if_an_earlier_one_is_awaited() {
+        let mut leader = leader_with(&[]);
+        leader.raft.propose(vec![Bytes::new(), Bytes::new()]).unwrap();
+        leader.commit();
+        leader.raft.commit_can_wait(leader.raft.commit());
+        assert_eq!(ticks_until_commit_is_sent(&mut leader), 1);
+    }
+
+    #[test]
+    fn a_commit_does_not_wait_after_a_read() {
+        let mut leader = leader_with(&[]);
+        leader.raft.read().unwrap();
+        leader.raft.propose(vec![Bytes::new()]).unwrap();
+        leader.commit();
+        leader.raft.commit_can_wait(leader.raft.commit());
+        assert_eq!(ticks_until_commit_is_sent(&mut leader), 1);
+    }
 
     #[test]
     fn ticks_that_come_at_once_send_one_heartbeat_to_each_follower() {

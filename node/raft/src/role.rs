@@ -73,6 +73,7 @@ pub(crate) struct Leader {
     pub(crate) grace_until: u64,
     pub(crate) own_disk: OwnDisk,
     pub(crate) thrift: Thrift,
+    pub(crate) unhurried: Unhurried,
     pub(crate) reads: Reads,
     /// Members that speak from another data directory than the one they are bound to.
     pub(crate) new_directories: BTreeMap<NodeId, NewDirectory>,
@@ -117,4 +118,14 @@ pub(crate) struct Thrift {
     /// The end of the log. All followers get the entries up to here without delay.
     pub(crate) due: Index,
     pub(crate) is_busy: bool,
+}
+
+/// The latest consecutive entries whose commit no follower is waiting for. See [`Raft::commit_can_wait`](crate::Raft::commit_can_wait).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Unhurried {
+    /// The entry before the first of them.
+    pub(crate) after: Index,
+    pub(crate) last: Index,
+    /// Before this tick, every commit is sent promptly: a follower that has asked for a read may be waiting for any entry.
+    pub(crate) from_tick: u64,
 }

@@ -1,7 +1,9 @@
 //! A node sleeps between its deadlines, and misses none of them.
 
 use raftdeck_jobs::{Claim, JobId, JobState, NewJob, Op, Submit};
+use raftdeck_keys::LeaseId;
 use raftdeck_raft::NodeId;
+use raftdeck_replica::scheduler::Pacing;
 use raftdeck_shared::cluster::Timing;
 use raftdeck_sim::{Cluster, ClusterEvent, Options};
 
@@ -100,4 +102,29 @@ fn a_demonstration_gets_every_tick_so_that_its_timers_run_down() {
     for (node, wakeups) in before {
         assert!(cluster.work(node).wakeups - wakeups >= 1_000 / TICK_MS);
     }
+}
+
+#[test]
+fn followers_learn_of_keys_at_the_next_tick_and_of_jobs_at_the_next_heartbeat() {
+    let options = Options { timing: rare_heartbeats(), pacing: Pacing::DEFAULT, ..Options::calm(3, 7) };
+    let mut cluster = Cluster::new(options).unwrap();
+    cluster.run_for(10_000_000).unwrap();
+    let leader = cluster.leader().unwrap();
+    let ms_until_all_have_applied = |cluster: &mut Cluster| {
+        let last = cluster.replica(leader).unwrap().raft().log().last().0;
+        let has_applied = |cluster: &Cluster, node| cluster.replica(node).unwrap().machine().applied() >= last.0;
+        ms_until(cluster, |cluster| cluster.ids().into_iter().all(|node| has_applied(cluster, node)))
+    };
+    let submit = || Op::Submit(Submit::of(vec![NewJob { handler: "echo".into(), ..NewJob::default() }]));
+    // The first entry also records the format of the log.
+    cluster.request(leader, submit()).unwrap();
+    cluster.run_for(1_000_000).unwrap();
+
+    let replies = cluster.work(leader).heartbeats;
+    ms_until(&mut cluster, |cluster| cluster.work(leader).heartbeats > replies);
+    cluster.request(leader, submit()).unwrap();
+    assert_on_time(ms_until_all_have_applied(&mut cluster), rare_heartbeats().heartbeat_ms);
+
+    cluster.request_keys(leader, raftdeck_keys::Op::Grant { lease: LeaseId(7), ttl_s: 10 }).unwrap();
+    assert_on_time(ms_until_all_have_applied(&mut cluster), 0);
 }

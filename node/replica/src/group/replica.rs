@@ -122,6 +122,8 @@ pub struct Replica {
     guard: Guard,
     /// See [`Replica::set_agreement`].
     agreement: Vec<Op>,
+    /// See [`Replica::let_commits_of_jobs_wait`].
+    commits_of_jobs_wait: bool,
 }
 
 impl Replica {
@@ -173,6 +175,7 @@ impl Replica {
             memory_limits: MemoryLimits::default(),
             guard: Guard::default(),
             agreement: Vec::new(),
+            commits_of_jobs_wait: false,
         }
     }
 
@@ -193,6 +196,12 @@ impl Replica {
     #[must_use]
     pub fn progress(&self) -> &StallDetector {
         &self.progress
+    }
+
+    /// Lets followers learn of a commit with the next append or heartbeat, if the entry only changes jobs. The leader answers all
+    /// requests for jobs, whereas followers serve watches and reads of keys, and check the rights of users.
+    pub(crate) fn let_commits_of_jobs_wait(&mut self) {
+        self.commits_of_jobs_wait = true;
     }
 
     /// Says what the log keeps for followers from now on.
@@ -585,7 +594,16 @@ impl Replica {
     /// The answer to each call of a command.
     fn apply_command(&mut self, index: Index, command: &Command, effects: &mut Effects) -> Vec<Answer<Reply>> {
         self.forget_originals(command);
+        let revision = self.machine.service().keys.revision();
         let applied = self.machine.apply(index.0, command);
+        // A tick counts as an operation on jobs, but it can also delete the keys of an expired lease.
+        let has_changed_keys = self.machine.service().keys.revision() != revision;
+        if self.commits_of_jobs_wait
+            && !has_changed_keys
+            && command.calls.iter().all(|call| call.op.as_jobs().is_some())
+        {
+            self.raft.commit_can_wait(index);
+        }
         let term = self.raft.term();
         effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));
         applied.answers

@@ -53,6 +53,10 @@ impl Context {
             Arc::new(settings.config.as_ref().map(|config| config.retention_of(&machine)).unwrap_or_default());
         let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.compaction);
         replica.set_guard(settings.guard.clone());
+        // In a demonstration, the audience is waiting for the followers to commit.
+        if settings.pacing.batches && !settings.raft.always_wait {
+            replica.let_commits_of_jobs_wait();
+        }
         let inputs = vec![Input::StatePersisted(persisted)];
         Context {
             settings,

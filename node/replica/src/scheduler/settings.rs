@@ -33,7 +33,8 @@ impl Settings {
 /// How long work waits for other work. The simulator varies it, and no invariant depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pacing {
-    /// Whether operations wait for the entry in flight, to share the next one.
+    /// Whether operations wait for the entry in flight, to share the next one. The commit of an entry with only jobs then also
+    /// waits, to share the next message to the followers.
     pub batches: bool,
     /// How long requests wait for a new leader. A healthy cluster elects one sooner; if this node is cut off, its clients should
     /// ask another one.
