@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_host::{faults::Faults, telemetry::latency::Latencies};
 use raftdeck_raft::{Entry, GroupId, HardState, Index, Write};
-use raftdeck_replica::storage::{LOG, LogStore, Mark, StorageError};
+use raftdeck_replica::storage::{LOG, LogStore, MARK_SYNCED_AFTER_MS, Mark, StorageError};
 use raftdeck_shared::task;
 use tokio::{
     sync::{Notify, oneshot, watch},
@@ -16,9 +16,6 @@ use tokio::{
 };
 use tokio_rusqlite::{Connection, rusqlite};
 use tracing::error;
-
-/// Pause between a write of the log and the sync of its mark. Writes in between share that sync.
-const MARK_SYNCED_AFTER: Duration = Duration::from_millis(10);
 
 type GroupWrites = (GroupId, Vec<Write>);
 
@@ -91,7 +88,7 @@ impl LogWriter {
                 () = self.mark_written.notified() => false,
             };
             if !is_last {
-                sleep(MARK_SYNCED_AFTER).await;
+                sleep(Duration::from_millis(MARK_SYNCED_AFTER_MS)).await;
             }
             let mark = Arc::clone(&self.mark);
             task::spawn_blocking(move || mark.sync()).await.expect("a sync of the mark does not panic")?;

@@ -7,8 +7,8 @@
 //! mark first, to the last entry that stays, and then removes entries. So at every moment the log reaches at least as
 //! far as the newest readable slot says; a log that does not has lost something that was acknowledged.
 //!
-//! What remains undetected: the last few milliseconds of the log are lost or corrupt, and the power failed before the
-//! mark was synced. If only the process ends, the operating system still has the mark.
+//! What remains undetected: the entries of the last tenth of a second are lost or corrupt although they were flushed, and the
+//! power failed before the mark was synced. If only the process ends, the operating system still has the mark.
 //!
 //! The file has three slots, each with a counter and a checksum: one is on disk, one is being synced, and one is being
 //! written. A crash can tear the last two, never the first. A slot has one record for each Raft group.
@@ -24,6 +24,10 @@ use std::{
 use raftdeck_raft::{Damage, HardState, Index, NodeId, Term};
 
 use super::{checksum::Chain, error::StorageError};
+
+/// The pause between a write of the log and the sync of its mark. All writes in between share that sync. With a much shorter
+/// pause, each entry under light load would cost a second flush.
+pub const MARK_SYNCED_AFTER_MS: u64 = 100;
 
 const MAGIC: [u8; 8] = *b"RDMARK\0\x02";
 const PAGE_BYTES: usize = 4096;

@@ -80,7 +80,7 @@ pub use self::{
     generation::advance_generation,
     group_files::GroupFiles,
     log_store::{Found, LogStore},
-    mark::{FileMark, Mark, MarkFile, acknowledged_in_mark},
+    mark::{FileMark, MARK_SYNCED_AFTER_MS, Mark, MarkFile, acknowledged_in_mark},
     opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups, open_with_budget},
     outlook::Outlook,
     record::{Record, RowKey},

@@ -154,6 +154,8 @@ struct Up {
     /// The number of the last tick that the scheduler got, and how many ticks the node has slept through since.
     last_tick: u64,
     slept_ticks: u64,
+    /// When the mark is to be synced; `None` if the log was not written since the last sync.
+    mark_due_us: Option<u64>,
 }
 
 impl Up {
@@ -391,7 +393,9 @@ impl Cluster {
         if self.is_paused(node) {
             return Ok(());
         }
-        self.sync_mark(node);
+        if self.up_mut(node).and_then(|up| up.mark_due_us.take_if(|due_us| *due_us <= at)).is_some() {
+            self.sync_mark(node);
+        }
         let Some(up) = self.up_mut(node) else { return Ok(()) };
         up.slept_ticks += 1;
         // As a server does, the node sleeps until its next deadline or event.

@@ -140,6 +140,7 @@ impl Cluster {
             paused_at: 0,
             last_tick: 0,
             slept_ticks: 0,
+            mark_due_us: None,
         });
         self.note_start(id)?;
         self.tell_formats(id);

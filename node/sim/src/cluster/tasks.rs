@@ -3,7 +3,7 @@
 
 use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::{
-    STATE, StorageError,
+    MARK_SYNCED_AFTER_MS, STATE, StorageError,
     tasks::{Done, FileDone, FileTask, LogTask, StateTask, Task},
 };
 use rand::RngExt as _;
@@ -56,6 +56,9 @@ impl Cluster {
             return Ok(());
         }
         let task = up.tasks.remove(&lane).expect("the lane has a task");
+        if lane == Lane::Log {
+            up.mark_due_us.get_or_insert(self.now_us + 1_000 * MARK_SYNCED_AFTER_MS);
+        }
         match &task {
             Task::Log(LogTask::Append(writes)) => {
                 node.work.entries += writes.iter().map(|write| write.entries.len() as u64).sum::<u64>();
