@@ -5,6 +5,7 @@
 #[expect(dead_code, reason = "the tests of the scheduler use the rest")]
 #[path = "../host.rs"]
 mod host;
+mod quiet;
 
 use bytes::Bytes;
 use raftdeck_jobs::{Ack, Acks, Claim, JobId, LeaseToken, NewJob, Op, Submit};
