@@ -38,7 +38,11 @@ const CROWDED_MESSAGE_EVERY: Duration = Duration::from_millis(40);
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
 
-/// The same in a cluster for demonstrations, where one watches the election timers run down.
+/// Shortest interval between two statuses if the logs have only grown. Under any steady load they grow all the time, and a status
+/// costs both ends more than an entry does.
+const PROGRESS_STATUS_EVERY: Duration = Duration::from_millis(250);
+
+/// [`STATUS_AT_LEAST_EVERY`] in a cluster for demonstrations, where one watches the election timers run down.
 const SLOW_STATUS_AT_LEAST_EVERY: Duration = Duration::from_millis(150);
 
 /// A status that was made for one reader is also sent to others that need one within this time.
@@ -138,6 +142,16 @@ impl Shared {
     }
 }
 
+/// How long after a status the next one is due, given the states of the replicas in that status and now.
+fn status_interval(sent: &[ReplicaState], now: &[ReplicaState], is_slow: bool) -> Duration {
+    if sent == now {
+        return if is_slow { SLOW_STATUS_AT_LEAST_EVERY } else { STATUS_AT_LEAST_EVERY };
+    }
+    let without_progress = |state: &ReplicaState| ReplicaState { applied: 0, persisted: 0, ..*state };
+    let has_only_progressed = sent.iter().map(without_progress).eq(now.iter().map(without_progress));
+    if has_only_progressed && !is_slow { PROGRESS_STATUS_EVERY } else { Duration::ZERO }
+}
+
 /// Waits for the next messages that the node sends, at least until a time. Returns `None` at once if the reader wants none.
 async fn sent_messages(
     tap: Option<&mut broadcast::Receiver<wire::SentMessage>>,
@@ -187,7 +201,6 @@ impl Reader {
         let mut tap = self.request.with_messages.then(|| self.context.links.tap.subscribe());
         let mut messages_at = status_at;
         let is_slow = self.context.cluster.timing.always_wait;
-        let status_interval = if is_slow { SLOW_STATUS_AT_LEAST_EVERY } else { STATUS_AT_LEAST_EVERY };
         loop {
             tokio::select! {
                 changed = async { sleep_until(next_at).await; newest.changed().await } => {
@@ -204,8 +217,8 @@ impl Reader {
                     messages_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
                 }
                 _ = clock.tick() => {
-                    let is_due = pulses != self.readers.pulses() || status_at.elapsed() >= status_interval;
-                    if is_due && status_at.elapsed() >= self.readers.pause() {
+                    let interval = status_interval(&pulses, &self.readers.pulses(), is_slow);
+                    if status_at.elapsed() >= interval.max(self.readers.pause()) {
                         status_at = Instant::now();
                         if !self.send_status(Event::Status, next, &mut pulses).await {
                             return;
@@ -278,5 +291,21 @@ impl Reader {
     async fn send(&mut self, event: Event) -> bool {
         self.sent_at = Instant::now();
         self.events.send(Ok(wire::ObserveEvent { event: Some(event) })).await.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_term_is_reported_at_once_and_mere_progress_after_a_pause() {
+        let sent = ReplicaState::default();
+        let interval = |now, is_slow| status_interval(&[sent], &[now], is_slow);
+        let progressed = ReplicaState { applied: 7, persisted: 3, ..sent };
+        assert_eq!(interval(sent, false), STATUS_AT_LEAST_EVERY);
+        assert_eq!(interval(progressed, false), PROGRESS_STATUS_EVERY);
+        assert_eq!(interval(ReplicaState { term: 2, ..progressed }, false), Duration::ZERO);
+        assert_eq!(interval(progressed, true), Duration::ZERO, "a demonstration shows each entry");
     }
 }
