@@ -148,8 +148,7 @@ fn clock_skew(sample: &NodeSample) -> Option<Problem> {
 fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
     let left_ms = sample.certificate_left_ms?;
     if left_ms == 0 {
-        let problem = Kind::CertificateExpires.problem(sample.node, "certificate has expired: no client can connect");
-        return Some(Problem { critical: Some(true), ..problem });
+        return Some(expired_certificate(sample.node));
     }
     let detail = match left_ms / DAY_MS {
         CERTIFICATE_DAYS_MIN.. => return None,
@@ -157,6 +156,12 @@ fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
         days => format!("certificate expires within {} days", days + 1),
     };
     Some(Kind::CertificateExpires.problem(sample.node, detail))
+}
+
+/// The node reports this itself. A client that has not connected earlier sees it in its handshake.
+pub fn expired_certificate(node: u64) -> Problem {
+    let problem = Kind::CertificateExpires.problem(node, "certificate has expired: no client can connect");
+    Problem { critical: Some(true), ..problem }
 }
 
 /// Whether a problem says that a node's own certificate has expired. Open connections to peers outlast it, but no client can connect.

@@ -15,11 +15,13 @@ pub struct NotConnected {
     /// The probable cause.
     pub cause: ProblemCause,
     pub detail: String,
+    /// The node's certificate has expired, by the clock of this end.
+    pub is_certificate_expired: bool,
 }
 
 impl NotConnected {
     pub fn new(cause: ProblemCause, detail: impl Into<String>) -> NotConnected {
-        NotConnected { cause, detail: detail.into() }
+        NotConnected { cause, detail: detail.into(), is_certificate_expired: false }
     }
 
     #[must_use]
@@ -39,9 +41,13 @@ impl NotConnected {
             Some(InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
                 certificate(&"no authority that this end trusts has signed the certificate of the node")
             }
-            Some(InvalidCertificate(why)) => {
-                certificate(&format_args!("the certificate of the node is invalid: {why}"))
-            }
+            Some(InvalidCertificate(why)) => NotConnected {
+                is_certificate_expired: matches!(
+                    why,
+                    CertificateError::Expired | CertificateError::ExpiredContext { .. }
+                ),
+                ..certificate(&format_args!("the certificate of the node is invalid: {why}"))
+            },
             Some(AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError)) => {
                 certificate(&"no authority that the node trusts has signed the certificate of this end")
             }

@@ -130,9 +130,11 @@ impl Streams {
                         }
                         self.lost.remove(&slot).then(|| format!("{node} is reachable again (pid {})", status.pid))
                     }
-                    NodeMsg::Retrying { why, cause: Some(Disconnect::AccessRefused), .. } => {
-                        self.lost.insert(slot).then(|| format!("{node} refuses access: {why}"))
-                    }
+                    NodeMsg::Retrying {
+                        why,
+                        cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired),
+                        ..
+                    } => self.lost.insert(slot).then(|| format!("{node} refuses access: {why}")),
                     NodeMsg::Retrying { .. } => {
                         self.lost.insert(slot).then(|| format!("{node} is not reachable at {api}"))
                     }

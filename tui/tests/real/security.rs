@@ -168,6 +168,25 @@ async fn call_within(channel: &Channel, path: &str, timeout: Duration) -> Option
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_certificate_is_critical_for_a_client_that_cannot_ask_its_node() {
+    let cluster = Cluster::with_tls(3);
+    let ca = CertificateAuthority::open(&cluster.path("certs")).unwrap();
+    // A node loads only a valid certificate, and a busy machine may need longer for that than the certificate lasts.
+    for seconds in [5, 30] {
+        ca.sign_node(&cluster.file, &cluster.file.nodes[0], &[], Duration::from_secs(seconds)).unwrap();
+        if cluster.call(&["reload"]).code == 0 {
+            break;
+        }
+    }
+    wait_for("the end of the certificate", 2 * TIMEOUT, async || {
+        let output = cluster.call(&["problems"]).out;
+        let is_expiry = |line: &str| line.contains("critical") && line.contains("certificate has expired");
+        wanted(output, |output| output.lines().any(is_expiry))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log() {
     let cluster = Cluster::with_tls(3);
     let (api, peer) = (cluster.file.nodes[0].api.to_string(), cluster.file.nodes[0].peer.to_string());

@@ -211,6 +211,7 @@ impl End {
         let cause = match failure.cause {
             ProblemCause::OtherCluster if is_from_other_cluster(status) => Some(Disconnect::OtherCluster),
             ProblemCause::ClosedPort => Some(Disconnect::NoProcess),
+            ProblemCause::Certificate if failure.is_certificate_expired => Some(Disconnect::CertificateExpired),
             ProblemCause::Certificate | ProblemCause::TlsMismatch => Some(Disconnect::AccessRefused),
             _ => None,
         };

@@ -56,7 +56,9 @@ pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, T
             Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
         },
         (Conn::Foreign(_) | Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("foreign", Tone::Bad),
-        (Conn::Retrying { cause: Some(Disconnect::AccessRefused), .. }, _) => ("unknown", Tone::Warn),
+        (Conn::Retrying { cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired), .. }, _) => {
+            ("unknown", Tone::Warn)
+        }
         (Conn::Silent { .. }, _) => ("no answer", Tone::Warn),
         (Conn::Connecting | Conn::Live, None) if !node.failed => ("waiting", Tone::Warn),
         (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {

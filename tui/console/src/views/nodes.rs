@@ -440,7 +440,9 @@ impl Row<'_> {
         match (&self.node.conn, &self.node.status) {
             _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
             (Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("other cluster".into(), Tone::Bad),
-            (Conn::Retrying { cause: Some(Disconnect::AccessRefused), .. }, _) => ("access refused".into(), Tone::Warn),
+            (Conn::Retrying { cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired), .. }, _) => {
+                ("access refused".into(), Tone::Warn)
+            }
             (Conn::Retrying { .. }, _) if !world.is_down(self.overview, self.node) && self.node.failed => {
                 ("not reachable from here".into(), Tone::Warn)
             }

@@ -203,7 +203,11 @@ impl World {
     /// Why the nodes send nothing, if they refuse the credentials. Nothing is known about the cluster then.
     pub fn refusal(&self) -> Option<&str> {
         let refusal = self.nodes.iter().find_map(|node| match &node.conn {
-            node::Conn::Retrying { why, cause: Some(node::Disconnect::AccessRefused), .. } => Some(why.as_str()),
+            node::Conn::Retrying {
+                why,
+                cause: Some(node::Disconnect::AccessRefused | node::Disconnect::CertificateExpired),
+                ..
+            } => Some(why.as_str()),
             _ => None,
         });
         refusal.filter(|_| self.live() == 0)

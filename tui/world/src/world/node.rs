@@ -36,6 +36,8 @@ pub enum Disconnect {
     AccessRefused,
     /// A node of another cluster has refused the stream.
     OtherCluster,
+    /// The node runs, and its own certificate has expired.
+    CertificateExpired,
 }
 
 #[derive(Clone, Debug, Default)]

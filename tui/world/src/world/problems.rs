@@ -1,6 +1,6 @@
 //! The problems of the cluster, by the same diagnosis as `raftdeck status`.
 
-use raftdeck_control::cluster::diagnosis::{Finding, Kind, Witness, diagnose};
+use raftdeck_control::cluster::diagnosis::{Finding, Kind, Witness, diagnose, expired_certificate};
 use raftdeck_shared::wire::{Problem, ProblemCause};
 
 use super::{
@@ -34,6 +34,7 @@ impl World {
             Conn::Retrying { why, cause: Some(Disconnect::OtherCluster), .. } => {
                 Err(Kind::Cause(ProblemCause::OtherCluster).problem(0, why.clone()))
             }
+            Conn::Retrying { cause: Some(Disconnect::CertificateExpired), .. } => Err(expired_certificate(0)),
             Conn::Retrying { why, .. } => Err(unreachable(why)),
             Conn::Connecting if node.failed => Err(unreachable("connecting again")),
             Conn::Connecting => return None,

@@ -10,6 +10,7 @@ pub mod injected;
 mod quorum;
 
 use raftdeck_diagnosis::node::NodeSample;
+pub use raftdeck_diagnosis::node::expired_certificate;
 pub use raftdeck_diagnosis::{Kind, Severity};
 use raftdeck_shared::{
     plain::plain,
@@ -97,6 +98,7 @@ impl View {
                 (Some(status), _) => Ok(status),
                 // The cluster file may still list a node that was removed.
                 (None, _) if row.id().is_some_and(|id| self.has_member(id) == Some(false)) => continue,
+                (None, Some((_, why))) if why.is_certificate_expired => Err(expired_certificate(0)),
                 (None, Some((_, why))) => Err(Kind::Cause(why.cause).problem(0, format!("{api}: {why}"))),
                 (None, None) => continue,
             };
