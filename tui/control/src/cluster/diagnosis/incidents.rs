@@ -58,7 +58,9 @@ impl Incident {
         let own = &self.finding;
         let other = &next.finding;
         let are_schedules = own.kind == Kind::ScheduleFailing && other.kind == Kind::ScheduleFailing;
-        if own.kind.is_of_work() && other.kind.is_of_work() && !are_schedules {
+        // Jobs that wait behind their keys are an effect of late work, and no explanation of it.
+        let is_explanation = |kind: Kind| kind.is_of_work() && kind != Kind::HeldByKeys;
+        if is_explanation(own.kind) && is_explanation(other.kind) && !are_schedules {
             return own.queue == other.queue
                 && (own.handler == other.handler || own.handler.is_empty() || other.handler.is_empty());
         }
@@ -442,6 +444,23 @@ mod tests {
                 assert_eq!(summaries(&history), ["all workers are gone"]);
             }
         }
+    }
+
+    #[test]
+    fn jobs_behind_their_keys_do_not_replace_the_run_that_holds_them_up() {
+        let mut history = History::default();
+        for (kind, handler, is_critical) in [(Kind::JobStuck, "send", false), (Kind::HeldByKeys, "", true)] {
+            let problem = Problem {
+                queue: "mail".into(),
+                handler: handler.into(),
+                since_ms: 1_000,
+                critical: Some(is_critical),
+                ..kind.problem(1, kind.name())
+            };
+            let change = ProblemChange { problem: Some(problem), ended: false };
+            history.add(1, &JournalRecord { at_ms: 1_000, problem: Some(change), ..Default::default() });
+        }
+        assert_eq!(summaries(&history), ["job_stuck"]);
     }
 
     #[test]
