@@ -274,7 +274,11 @@ impl Inspection<'_> {
             } else if self.jobs.has_worked_since(name, lately_ms) || self.elsewhere.contains_key(name) {
                 let work = last_work(self.jobs, name).max(self.elsewhere.get(name).cloned().unwrap_or_default());
                 let is_other = work.started_ms > lately_ms && work.queue != demand.queue;
-                return Obstacle::BusyWorkers { with: is_other.then_some(work.queue) };
+                // A long run in another queue does not show that this worker would replace the one that has gone silent.
+                let is_last_lost = absent.is_some() && absent == last_worker.map(|last| (last, Presence::Registered));
+                if is_other || work.queue == demand.queue || !is_last_lost {
+                    return Obstacle::BusyWorkers { with: is_other.then_some(work.queue) };
+                }
             } else if absent.is_none_or(|(_, presence)| presence == Presence::Left) {
                 // One that runs and does not claim tells more than the one that it has replaced.
                 absent = Some((name, self.jobs.presence_of(name)));

@@ -11,7 +11,10 @@ use super::{
     report::{VISITED_MAX, about},
     trend::{Sample, Trend},
 };
-use crate::{Kind, Severity, waiting::Inspection};
+use crate::{
+    Kind, Severity,
+    waiting::{Inspection, Obstacle},
+};
 
 /// Fewer jobs behind the keys of a queue are normal. If the job ahead of them is late, its flow says so.
 const HELD_JOBS_MIN: u64 = 20;
@@ -35,10 +38,12 @@ impl HeldJobs {
             watch.trend.add(sample);
 
             let situation = Situation { is_known: known.is_some(), ..situation(inspection, queue, held, &watch.trend) };
+            let throttled = if situation.rate_limit.is_some() { ", throttled by a rate limit" } else { "" };
+            let detail = format!("{held} jobs wait behind their ordering keys{throttled}");
             problems.extend(watch.judge(situation).map(|severity| Problem {
                 since_ms: watch.trend.since_ms,
                 critical: Some(severity == Severity::Critical),
-                ..about(Kind::HeldByKeys, queue, "", format!("{held} jobs wait behind their ordering keys"))
+                ..about(Kind::HeldByKeys, queue, "", detail)
             }));
             self.0.insert(queue.clone(), watch);
         }
@@ -46,14 +51,21 @@ impl HeldJobs {
     }
 }
 
+/// The rate at which the limits that a queue has reached let its jobs start.
+fn rate_limit(inspection: Inspection<'_>, queue: &str) -> Option<Rate> {
+    if let Some(Obstacle::RateLimit(rate)) = inspection.reached_limit(queue) {
+        return Some(rate);
+    }
+    // Each key that is at its rate limit drains at that rate.
+    let rate = inspection.jobs.queue_limits(queue).rate_per_key?;
+    let keys = inspection.jobs.lines_of(queue).take(VISITED_MAX).filter(|line| line.waits_for_rate()).count() as u32;
+    (keys > 0).then(|| Rate { jobs: rate.jobs.saturating_mul(keys), ..rate })
+}
+
 fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> Situation {
     let jobs = inspection.jobs;
     let counts = jobs.queue_counts(queue);
-    // Each key that is at its rate limit drains at that rate.
-    let rate_limit = jobs.queue_limits(queue).rate_per_key.and_then(|rate| {
-        let keys = jobs.lines_of(queue).take(VISITED_MAX).filter(|line| line.waits_for_rate()).count() as u32;
-        (keys > 0).then(|| Rate { jobs: rate.jobs.saturating_mul(keys), ..rate })
-    });
+    let rate_limit = rate_limit(inspection, queue);
     let latest = trend.latest();
     let max_wait_ms = inspection.max_wait_ms(queue);
     let waited_ms = inspection.age_ms(trend.since_ms);

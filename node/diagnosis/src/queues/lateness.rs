@@ -65,7 +65,7 @@ impl Watch {
         if self.trend.falls_behind(age_ms, max_wait_ms, rate_limit) {
             return Some(severity);
         }
-        if self.trend.drains(rate_limit) {
+        if self.trend.drains(rate_limit) || (!is_known && self.trend.may_drain(rate_limit)) {
             self.drained_ms = now_ms;
             // An outage lasts until its work has caught up.
             return is_known.then_some(Severity::Warning);

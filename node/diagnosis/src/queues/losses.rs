@@ -70,7 +70,7 @@ impl Losses {
 
 fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     let goes_on = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now_ms);
-    let Discards { series, reason, .. } = inspection.jobs.discards(activity).find(goes_on)?;
+    let Discards { series, reason, .. } = activity.losses.excessive_discards().find(goes_on)?;
     let finished = series.count + series.completed_meanwhile();
     let counted = |one: &str, many: &str| {
         let detail = match series.count {

@@ -133,16 +133,21 @@ impl Trend {
         })
     }
 
-    /// Whether the backlog will be gone within a day. A rate limit says how fast it drains; without one, that has to be seen.
+    /// Whether the backlog will be gone within a day. A rate limit says how fast it drains, once the arrivals are known. Otherwise
+    /// the backlog has to be seen to shrink.
     pub(super) fn drains(&self, limit: Option<Rate>) -> bool {
-        if limit.is_none() {
+        let Some(mut thirds) = self.thirds(LONG_MS, limit).filter(|_| limit.is_some()) else {
             return [SHORT_MS / 3, SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| self.has_shrunk(span_ms));
-        }
+        };
         // The middle one of three rises leaves out the bulk that made the backlog.
-        let without_arrivals = Interval { seconds: 1.0, rise: 0.0, completions: 0.0 }.at_rate(limit);
-        let mut thirds = self.thirds(LONG_MS, limit).unwrap_or([without_arrivals; 3]);
         thirds.sort_by(|one, other| one.rise.total_cmp(&other.rise));
         self.ends_in_time(thirds[1])
+    }
+
+    /// Whether the arrivals are not known yet, and a rate limit would drain the backlog in time if there were none.
+    pub(super) fn may_drain(&self, limit: Option<Rate>) -> bool {
+        let without_arrivals = Interval { seconds: 1.0, rise: 0.0, completions: 0.0 }.at_rate(limit);
+        self.ago(LONG_MS).is_none() && self.ends_in_time(without_arrivals)
     }
 
     fn has_shrunk(&self, span_ms: u64) -> bool {

@@ -6,9 +6,9 @@ use raftdeck_diagnosis::{
     waiting::{BusyWorkers, Executors, Inspection, Work},
 };
 use raftdeck_jobs::{
-    Ack, Acks, Backoff, Cancel, Claim, ClaimedJob, Command, Failure, Failures, JobId, JobOption, Lease, Machine,
-    NewJob, Op, PauseQueue, Purge, QueueLimits, Rate, Register, Release, Reply, Schedule, SetLimits, SetSchedule,
-    Submit,
+    Ack, Acks, Backoff, Cancel, Claim, ClaimedJob, Command, Delete, Failure, Failures, JobId, JobOption, Lease,
+    Machine, NewJob, Op, PauseQueue, Purge, QueueLimits, Rate, Register, Release, Reply, Schedule, SetLimits,
+    SetSchedule, Submit,
 };
 use raftdeck_shared::wire::Problem;
 
@@ -239,6 +239,64 @@ fn a_rate_limit_says_whether_a_backlog_drains_within_a_day() {
             assert_eq!(kinds(&last), expected, "{jobs} jobs");
         }
     }
+}
+
+#[test]
+fn the_rate_limit_of_a_queue_also_drains_the_jobs_behind_their_keys() {
+    for (jobs, expected) in [(200, vec![]), (310, vec![Kind::Throttled])] {
+        let mut group = Group::with_jobs(1);
+        group.complete(1);
+        group.limit(QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 3_600_000 }), ..QueueLimits::default() });
+        let keyed = (0..jobs).map(|number| (job(), vec![JobOption::Key(format!("k{}", number % 3).into())]));
+        group.apply(Op::Submit(Submit::with_options(keyed.collect())));
+        group.complete(10);
+        let last = (0..100).map(|_| group.after(10)).last().unwrap();
+        assert_eq!(kinds(&last), expected, "{jobs} jobs");
+    }
+}
+
+#[test]
+fn a_new_leader_does_not_take_a_growing_backlog_for_one_that_drains() {
+    let mut group = Group::with_jobs(10);
+    group.limit(QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 3_600_000 }), ..QueueLimits::default() });
+    group.complete(10);
+    for step in 0..80 {
+        if step == 40 {
+            group.scan = Scan::default();
+        }
+        group.submit(vec![job()]);
+        let problems = group.after(10);
+        if step >= 39 {
+            assert_eq!((Kind::of(&problems[0]), problems[0].critical), (Kind::Throttled, Some(true)), "step {step}");
+            assert!(problems[0].detail.starts_with("throttled"), "{}", problems[0].detail);
+        }
+    }
+}
+
+#[test]
+fn deleting_only_the_newest_lost_job_leaves_the_problem() {
+    let mut group = Group::with_jobs(11);
+    group.fail(10);
+    group.reject(1);
+    for (deleted, expected) in [(11..=11, 1), (10..=10, 1), (1..=9, 0)] {
+        group.apply(Op::Delete(Delete { jobs: deleted.clone().map(JobId).collect() }));
+        assert_eq!(group.after(1).len(), expected, "after deleting {deleted:?}");
+    }
+}
+
+#[test]
+fn a_long_run_in_another_queue_does_not_hide_a_lost_worker() {
+    let mut group = Group::with_jobs(1);
+    group.submit(vec![NewJob { queue: "video".into(), ..job() }]);
+    group.register(false);
+    group.complete(1);
+    let handlers = vec!["send".into()];
+    group.apply(Op::Register(Register { worker: "w2".into(), handlers: handlers.clone(), ..Register::default() }));
+    let queues = vec!["video".into()];
+    let claim = Claim { worker: "w2".into(), queues, handlers, max_jobs: 1, lease_ms: LEASE_MS, round_robin: false };
+    group.apply(Op::Claim(claim));
+    group.submit(vec![job(); 10]);
+    assert_eq!(group.after(20)[0].detail, "no worker for send; w1 is not claiming (10 waiting)");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Delete: removes finished jobs by id.
 
+use std::collections::BTreeSet;
+
 use raftdeck_machine::At;
 use raftdeck_types::{
     JobId, Subject,
@@ -38,12 +40,14 @@ impl JobOp for Delete {
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         let (live, finished): (Vec<JobId>, Vec<JobId>) = self.jobs.iter().partition(|job| jobs.live.contains_key(job));
+        let mut deleted = BTreeSet::new();
         for job in &finished {
             if jobs.was_made(*job) {
                 jobs.withdraw(*job);
-                jobs.statistics.dismiss(*job);
+                deleted.insert(*job);
             }
         }
+        jobs.statistics.dismiss(&deleted);
         jobs.note_deletion(at);
         events.extend(JobSpan::of(finished).map(|jobs| JobEvent::Deleted { jobs }));
         live

@@ -102,8 +102,6 @@ pub enum Presence {
 pub(crate) struct Overall {
     /// The last start of each worker.
     pub(super) starts: Map<Name, LastStart>,
-    /// The last discarded job of each [`Activity`], until an operator deletes it.
-    pub(super) discarded: BTreeSet<JobId>,
     /// The running jobs whose retry was submitted as a new job.
     pub(super) continued: BTreeSet<JobId>,
     /// `None` for a schedule whose last finished job has completed.
@@ -111,7 +109,7 @@ pub(crate) struct Overall {
 }
 
 footprint!(LastStart { queue }, fixed { at_ms, waited_ms, priority, presence });
-footprint!(Overall { starts, discarded, continued, schedules });
+footprint!(Overall { starts, continued, schedules });
 
 impl Overall {
     pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
@@ -180,12 +178,7 @@ impl Activity {
         self.losses.failed(event);
     }
 
-    pub(super) fn discarded(&mut self, job: &Job, tolerated_ppm: Option<u32>, now_ms: u64, overall: &mut Overall) {
-        if self.losses.last_discarded.is_some_and(|last| !overall.discarded.remove(&last)) {
-            // An operator has dealt with those before this one.
-            self.losses.forget_discards();
-        }
-        overall.discarded.insert(job.id);
+    pub(super) fn discarded(&mut self, job: &Job, tolerated_ppm: Option<u32>, now_ms: u64) {
         let event = Series::of(job.id, None, self.completed, now_ms);
         self.losses.discarded(event, job, tolerated_ppm);
     }

@@ -94,18 +94,23 @@ pub struct Discards {
     /// That of the last one.
     pub reason: DiscardReason,
     /// Whether they have been too many for the tolerance. Without a tolerance, one is too many.
-    pub(super) is_excessive: bool,
+    is_excessive: bool,
     tolerated_share: f64,
     /// The discarded jobs less the tolerated ones.
     excess: f64,
     in_a_row: u64,
     /// All of them were runs of schedules, in a queue that declares no tolerance.
     are_scheduled: bool,
+    /// The oldest and the newest of the jobs, each until it is deleted or completes after a retry. An operator who has dealt with both
+    /// has probably dealt with all of them.
+    unhandled: [Option<JobId>; 2],
 }
 
 impl Discards {
     /// Counts the discard that has just been added to the series.
     fn count(&mut self, reason: DiscardReason) {
+        let [oldest, newest] = self.unhandled;
+        self.unhandled = [oldest.or(newest), Some(self.series.last_job)];
         self.reason = reason;
         self.in_a_row += 1;
         self.excess = EXCESS_MAX.min(self.excess + 1.0 - self.tolerated_share);
@@ -130,7 +135,6 @@ pub struct Losses {
     discards: Option<Discards>,
     /// In a queue without a setting, what handlers discard on purpose is judged apart.
     on_purpose: Option<Discards>,
-    pub(super) last_discarded: Option<JobId>,
     /// The failed attempts of each worker since it last completed one.
     suspects: [Option<Series>; SUSPECTS_MAX],
 }
@@ -138,6 +142,11 @@ pub struct Losses {
 impl Losses {
     pub fn suspects(&self) -> impl Iterator<Item = &Series> {
         self.suspects.iter().flatten()
+    }
+
+    /// The discards that the queue does not tolerate.
+    pub fn excessive_discards(&self) -> impl Iterator<Item = &Discards> {
+        self.discards().filter(|discards| discards.is_excessive)
     }
 
     pub(super) fn discards(&self) -> impl Iterator<Item = &Discards> {
@@ -149,10 +158,20 @@ impl Losses {
         self.on_purpose = None;
     }
 
+    /// Some jobs were deleted, or have completed.
+    pub(super) fn dismiss(&mut self, is_handled: impl Fn(JobId) -> bool) {
+        for slot in [&mut self.discards, &mut self.on_purpose] {
+            let Some(discards) = slot else { continue };
+            discards.unhandled = discards.unhandled.map(|job| job.filter(|job| !is_handled(*job)));
+            if discards.unhandled == [None; 2] {
+                *slot = None;
+            }
+        }
+    }
+
     pub(super) fn discarded(&mut self, event: Series, job: &Job, tolerated_ppm: Option<u32>) {
         let reason = job.discard_reason();
         let are_scheduled = job.options.scheduled().is_some() && tolerated_ppm.unwrap_or(0) == 0;
-        self.last_discarded = Some(event.last_job);
         let (slot, tolerated_ppm) = match tolerated_ppm {
             None if reason == DiscardReason::NonRetryable => (&mut self.on_purpose, ON_PURPOSE_PPM),
             setting => (&mut self.discards, setting.unwrap_or(0)),
@@ -171,6 +190,7 @@ impl Losses {
             excess: 0.0,
             in_a_row: 0,
             are_scheduled,
+            unhandled: [None; 2],
         };
         slot.get_or_insert(first).count(reason);
     }
@@ -193,15 +213,14 @@ impl Losses {
     }
 
     pub(super) fn completed(&mut self, job: &Job, worker: &Name) {
+        self.dismiss(|lost| lost == job.id);
         for slot in [&mut self.discards, &mut self.on_purpose] {
             let Some(discards) = slot else { continue };
             discards.in_a_row = 0;
             discards.excess -= discards.tolerated_share;
-            // If it is the last discarded job, an operator has retried that, and now it works.
-            let was_retried = discards.series.last_job == job.id;
             // A schedule has a problem of its own, which ends with its next good run.
             let is_next_run = discards.are_scheduled && job.options.scheduled().is_some();
-            if discards.excess <= 0.0 || was_retried || is_next_run {
+            if discards.excess <= 0.0 || is_next_run {
                 *slot = None;
             }
         }

@@ -3,7 +3,7 @@
 //! The statistics follow from the entries that this replica applied. They are no part of the state: no reply depends on them, and
 //! after a restart they begin again. A job costs two look-ups by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_machine::{At, Footprint, tree_bytes};
 use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
@@ -12,7 +12,6 @@ use super::{
     Jobs,
     activity::{Activity, LostRuns, Overall, WorkerEvent},
     dismissals::Dismissals,
-    losses::Discards,
     queue_limits::Limited,
 };
 use crate::{
@@ -138,24 +137,24 @@ impl Statistics {
             flow.activity.losses.workers.take_if(|lost| lost.last_job == job.id);
         }
         if job.state == JobState::Discarded
-            && let Some((flow, overall)) = self.flow(job, at)
+            && let Some(flow) = self.flow(job, at)
         {
             let tolerated_ppm = limits.of(&job.queue).and_then(|limits| limits.max_discarded_ppm);
             flow.at(at.now_ms);
-            flow.activity.discarded(job, tolerated_ppm, at.now_ms, overall);
+            flow.activity.discarded(job, tolerated_ppm, at.now_ms);
         }
     }
 
     fn started(&mut self, job: &Job, worker: &Name, at: At) {
         self.overall.started(worker, job, at.now_ms);
-        let Some((flow, _)) = self.flow(job, at) else { return };
+        let Some(flow) = self.flow(job, at) else { return };
         flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.available_since_ms()));
         flow.activity.started(job, worker, at.now_ms);
     }
 
     fn ended(&mut self, job: &Job, attempt: &WorkerEvent, at: At) {
         let is_continued = self.overall.continued.remove(&job.id);
-        let Some((flow, _)) = self.flow(job, at) else { return };
+        let Some(flow) = self.flow(job, at) else { return };
         let activity = &mut flow.activity;
         let is_done = job.state == JobState::Completed && !is_continued;
         match job.state {
@@ -176,10 +175,14 @@ impl Statistics {
         if is_done { minute.completed += 1 } else { minute.failed += 1 }
     }
 
-    /// A job was deleted, so its loss needs no more attention.
-    pub(crate) fn dismiss(&mut self, job: JobId) {
-        self.dismissals.add_job(job);
-        self.overall.discarded.remove(&job);
+    /// These jobs were deleted, so their loss needs no more attention.
+    pub(crate) fn dismiss(&mut self, deleted: &BTreeSet<JobId>) {
+        for job in deleted {
+            self.dismissals.add_job(*job);
+        }
+        for flow in self.flows.values_mut().flat_map(BTreeMap::values_mut) {
+            flow.activity.losses.dismiss(|job| deleted.contains(&job));
+        }
     }
 
     /// As [`Statistics::dismiss`], for a set of finished jobs.
@@ -204,7 +207,7 @@ impl Statistics {
     }
 
     /// The flow of a queue and handler; `None` if too many others are measured.
-    fn flow(&mut self, job: &Job, at: At) -> Option<(&mut Flow, &mut Overall)> {
+    fn flow(&mut self, job: &Job, at: At) -> Option<&mut Flow> {
         let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
         if !is_known {
             self.begun_ms.get_or_insert(at.now_ms);
@@ -215,8 +218,7 @@ impl Statistics {
             self.count += 1;
             self.flows.entry(job.queue.clone()).or_default().insert(job.handler.clone(), Box::default());
         }
-        let flow = self.flows.get_mut(&job.queue)?.get_mut(&job.handler)?;
-        Some((flow, &mut self.overall))
+        Some(self.flows.get_mut(&job.queue)?.get_mut(&job.handler)?)
     }
 
     /// Removes flows that have ended, if there are too many, at most once a minute.
@@ -227,10 +229,7 @@ impl Statistics {
         }
         self.swept = minute;
         self.flows.retain(|_, handlers| {
-            let ended = handlers.extract_if(.., |_, flow| flow.has_ended(now_ms));
-            for job in ended.filter_map(|(_, flow)| flow.activity.losses.last_discarded) {
-                self.overall.discarded.remove(&job);
-            }
+            handlers.retain(|_, flow| !flow.has_ended(now_ms));
             !handlers.is_empty()
         });
         self.count = self.flows.values().map(BTreeMap::len).sum();
@@ -261,13 +260,6 @@ impl Jobs {
                 .iter()
                 .map(|(handler, flow)| (FlowId { queue: queue.clone(), handler: handler.clone() }, &flow.activity))
         })
-    }
-
-    /// The discards of a flow that its queue does not tolerate, unless an operator has deleted the last of them.
-    pub fn discards<'a>(&self, activity: &'a Activity) -> impl Iterator<Item = &'a Discards> {
-        let is_kept =
-            activity.losses.last_discarded.is_some_and(|job| self.statistics.overall.discarded.contains(&job));
-        activity.losses.discards().filter(move |discards| is_kept && discards.is_excessive)
     }
 
     /// Whether the last finished job of a schedule is known to have completed.
