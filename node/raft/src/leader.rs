@@ -136,7 +136,6 @@ impl Leader {
         (self.elected_at, self.heartbeat_at, self.grace_until) = (0, 0, 0);
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };
         self.thrift = Thrift { due: node.log.last().0, is_busy: false };
-        self.unhurried.from_tick = 0;
         self.reads.waiting.iter_mut().for_each(|read| read.asked_at = 0);
         let removed_until = 2 * u64::from(node.config.election_ticks_max);
         self.followers.values_mut().for_each(|progress| progress.forget_age(removed_until));

@@ -36,7 +36,6 @@ impl Raft {
         node.last_read = ReadId(node.last_read.0 + 1);
         let read = WaitingRead { token: node.last_read, asked_at: node.now, round: None };
         leader.reads.waiting.push_back(read);
-        leader.unhurried.from_tick = node.now + u64::from(node.config.heartbeat_ticks);
         Ok(read.token)
     }
 
@@ -62,6 +61,8 @@ impl Leader {
         for read in waiting.iter_mut().filter(|read| read.round.is_none()) {
             read.round = Some((*round, node.commit));
         }
+        // A follower may have asked for one of these reads, and then waits until it has applied this index.
+        self.unhurried.after = node.commit;
         // A leader that is the only voter confirms the round by itself.
         self.confirm_reads(node);
         true

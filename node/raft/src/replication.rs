@@ -63,8 +63,8 @@ impl Leader {
 
     /// The last committed entry that a follower may be waiting for.
     fn awaited_commit(&self, node: &Node) -> Index {
-        let Unhurried { after, last, from_tick } = self.unhurried;
-        if last == node.commit && node.now >= from_tick { after } else { node.commit }
+        let Unhurried { after, last } = self.unhurried;
+        if last == node.commit { after } else { node.commit }
     }
 
     /// A follower has the log up to `index` on its disk.
@@ -313,7 +313,7 @@ impl Node {
 mod tests {
     use bytes::Bytes;
 
-    use crate::{Body, test_leader::TestLeader};
+    use crate::{Body, role::Role, test_leader::TestLeader};
 
     /// Commits an entry for each element, which says whether its commit can wait.
     fn leader_with(can_wait: &[bool]) -> TestLeader {
@@ -360,13 +360,16 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_does_not_wait_after_a_read() {
-        let mut leader = leader_with(&[]);
+    fn a_read_waits_for_the_commits_before_it_but_not_for_later_ones() {
+        let mut leader = leader_with(&[true]);
+        let read_index = leader.raft.commit();
         leader.raft.read().unwrap();
+        leader.raft.take_output();
         leader.raft.propose(vec![Bytes::new()]).unwrap();
         leader.commit();
         leader.raft.commit_can_wait(leader.raft.commit());
-        assert_eq!(ticks_until_commit_is_sent(&mut leader), 1);
+        let Role::Leader(role) = &leader.raft.role else { panic!("it leads") };
+        assert_eq!(role.awaited_commit(&leader.raft.node), read_index);
     }
 
     #[test]

@@ -126,6 +126,4 @@ pub(crate) struct Unhurried {
     /// The entry before the first of them.
     pub(crate) after: Index,
     pub(crate) last: Index,
-    /// Before this tick, every commit is sent promptly: a follower that has asked for a read may be waiting for any entry.
-    pub(crate) from_tick: u64,
 }
