@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import NoReturn
 
-from comparison import clusters, loads, machine, page, payloads, scripts, tools
+from comparison import clusters, loads, machine, page, payloads, quiet, scripts, tools
 from comparison.plan import BEFORE, CONTENTS, PAYLOAD_BYTES_MAX, PEERS, RAFTDECK, WINDOW_S, Part, Plan
 from comparison.tools import Failure
 
@@ -30,6 +30,7 @@ PARTS = {
     "celery": Part(scripts.celery, page.plain_report, has_brokers=True, rounds_max=3),
     "library": Part(scripts.library, page.plain_report),
     "keys": Part(loads.keys, loads.throughput_report, uses_generator=True, seconds=3),
+    "quiet": Part(quiet.measure, quiet.report),
     "groups": Part(loads.groups, loads.groups_report, uses_generator=True),
     "failover": Part(scripts.failover, page.plain_report),
     "memory": Part(scripts.memory, page.plain_report, rounds_max=1),

@@ -1,12 +1,14 @@
 """The logic of compare.py. `.ci/full comparison` runs it with the load generator and the other systems."""
 
 import json
+import os
 import random
 import re
 import shutil
 import ssl
 import subprocess
 import sys
+import time
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -14,7 +16,7 @@ from xml.etree import ElementTree
 
 import compare
 import pytest
-from comparison import clusters, loads, page, payloads, scripts, tools
+from comparison import clusters, loads, machine, page, payloads, quiet, scripts, tools
 from comparison.plan import CONTENTS, PAYLOAD_BYTES_MAX, Plan
 from local_cluster import BIN
 from raftdeck import groups
@@ -167,6 +169,20 @@ def test_only_a_folder_of_cargo_tells_the_profile(tmp_path: Path) -> None:
     assert tools.profile(None) == "release"
     assert tools.profile(tmp_path / "release") == "release"
     assert tools.profile(tmp_path / "bin") is None
+
+
+def test_the_cpu_clock_of_a_process_is_exact() -> None:
+    before = time.process_time()
+    assert before <= machine.cpu_seconds(os.getpid()) <= time.process_time()
+
+
+def test_the_quiet_part_measures_an_idle_and_a_loaded_cluster(tmp_path: Path) -> None:
+    results = page.Results()
+    quiet.measure(Plan({"Raftdeck": BIN}, [], clusters.Brokers(tmp_path), tmp_path, 1, 0, True), results)
+    assert all(results.median(case, "Raftdeck", quiet.CPU) > 0 for case in (quiet.IDLE, quiet.LIGHT_LOAD))
+
+    results = page.Results({quiet.IDLE: {"Raftdeck": [{quiet.CPU: 1}], "etcd": [{quiet.CPU: 4}]}})
+    assert quiet.report(results).text.endswith("| idle | etcd | 4.00 | 0.25 | 0.25 | 0.25 |")
 
 
 def test_the_cluster_for_the_library_speaks_tls(tmp_path: Path) -> None:

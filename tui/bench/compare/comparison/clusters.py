@@ -139,11 +139,12 @@ def http(port: int, path: str, body: bytes | None = None) -> Any:
         return json.load(reply)
 
 
-def raftdeck(programs: Path, groups: int, cluster: Cluster, has_tls: bool = False) -> None:
+def raftdeck(programs: Path, groups: int, cluster: Cluster, has_tls: bool = False, runs_jobs: bool = False) -> None:
     cluster.ports = {"raftdeck": free_ports(), "etcd": free_ports()}
     ports = {"api": cluster.ports["raftdeck"], "etcd": cluster.ports["etcd"], "peer": free_ports()}
-    # The nodes run no jobs themselves.
-    lines = [f'cluster_id = "{CLUSTER_ID}"', "executor.concurrency = 0"]
+    lines = [f'cluster_id = "{CLUSTER_ID}"']
+    if not runs_jobs:
+        lines.append("executor.concurrency = 0")
     if has_tls:
         # Only the certificates of `init` are used, so that all other settings are the same as without TLS.
         hosts = [HOST] * len(NODES)

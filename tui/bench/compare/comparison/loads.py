@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
-from statistics import mean, median
+from statistics import mean
 
 from . import charts, machine, page, tools
 from .clusters import NODES, Cluster
@@ -208,11 +208,8 @@ def once(plan: Plan, load: Load) -> str:
 
 
 def with_ratio(results: Results, case: str, system: str, heading: str, ratios: Sequence[float]) -> Figures:
-    """Returns the figures of one row. The range of the ratio shows how far the rounds disagree."""
-    figures = {column: results.median(case, system, column) for column in COLUMNS}
-    if ratios:
-        figures |= {heading: median(ratios), "lowest": min(ratios), "highest": max(ratios)}
-    return figures
+    """Returns the figures of one row."""
+    return {column: results.median(case, system, column) for column in COLUMNS} | page.spread(heading, ratios)
 
 
 def throughput_report(results: Results) -> Report:

@@ -3,6 +3,7 @@
 import os
 import platform
 import re
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -36,8 +37,9 @@ def counters(nodes: Sequence[int], generator: int) -> Counters:
 
 
 def cpu_seconds(pid: int) -> float:
-    user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+    """Reads the CPU clock of a process. `/proc` counts in steps of 10 ms, which is too coarse for an idle node."""
+    # This is how `clock_getcpuclockid` names that clock on Linux. Python does not offer the function.
+    return time.clock_gettime((~pid << 3) | 2)
 
 
 def memory_mib(pid: int) -> float:

@@ -49,6 +49,11 @@ def ratios(ours: Sequence[Figures], theirs: Sequence[Figures], column: str) -> l
     return [our[column] / their[column] for our, their in zip(ours, theirs, strict=True) if their.get(column)]
 
 
+def spread(heading: str, ratios: Sequence[float]) -> Figures:
+    """Returns the columns for the ratios of the rounds, if there are any. Their range shows how far the rounds disagree."""
+    return {heading: median(ratios), "lowest": min(ratios), "highest": max(ratios)} if ratios else {}
+
+
 def number(value: float) -> str:
     if math.isnan(value):
         return ""
