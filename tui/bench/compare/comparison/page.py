@@ -50,7 +50,7 @@ def ratios(ours: Sequence[Figures], theirs: Sequence[Figures], column: str) -> l
 
 
 def spread(heading: str, ratios: Sequence[float]) -> Figures:
-    """Returns the columns for the ratios of the rounds, if there are any. Their range shows how far the rounds disagree."""
+    """Returns the columns for the ratios of the rounds, if any. Their range shows how far the rounds disagree."""
     return {heading: median(ratios), "lowest": min(ratios), "highest": max(ratios)} if ratios else {}
 
 
