@@ -152,7 +152,8 @@ def test_slow_dependency(stage):
     time.sleep(10)
     began = time.time()
     seconds[0] = 3
-    stage.names("mail", r"arrive, 0\.\d/s complete", TREND_DEADLINE)
+    stage.names("mail", r"\d/s arrive", TREND_DEADLINE)
+    assert "/s complete, the last in 3." in stage.status()["problems"][0]["detail"]
     producer.set()
     stage.follow_remedy()
     stage.remembers("queue mail", "backlog", began)

@@ -81,7 +81,7 @@ impl Group {
         let claim = Claim {
             worker: "w1".into(),
             queues: queues.iter().map(|queue| (*queue).into()).collect(),
-            handlers: vec!["send".into()],
+            handlers: vec!["send".into(), "fixed".into()],
             max_jobs: 1,
             lease_ms: self.lease_ms,
             round_robin: false,
@@ -637,6 +637,24 @@ fn each_failing_schedule_of_a_handler_is_a_problem() {
         tracker.update(group.after(1), Vec::new(), now_ms);
     }
     assert_eq!(Vec::from_iter(tracker.problems().into_iter().map(|problem| problem.schedule)), ["bill", "report"]);
+}
+
+#[test]
+fn a_good_run_ends_the_problem_of_a_schedule_also_if_it_has_another_handler() {
+    for handler in ["send", "fixed"] {
+        let mut group = Group::with_jobs(1);
+        group.complete(1);
+        let set =
+            |job| Op::SetSchedule(SetSchedule { name: "bill".into(), schedule: every_10s(job).into(), replace: true });
+        group.apply(set(job()));
+        group.after(10);
+        group.fail(1);
+        assert_eq!(kinds(&group.after(1)), [Kind::ScheduleFailing]);
+        group.apply(set(NewJob { handler: handler.into(), ..job() }));
+        group.after(10);
+        group.complete(1);
+        assert_eq!(group.after(1), [], "{handler}");
+    }
 }
 
 #[test]

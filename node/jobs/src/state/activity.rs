@@ -131,10 +131,15 @@ impl Overall {
         self.starts.insert(worker.clone(), start);
     }
 
-    pub(super) fn finished(&mut self, job: &Job, now_ms: u64) {
-        let Some((name, _)) = job.options.scheduled() else { return };
+    /// If the job is a good run of a failing schedule, returns what that schedule has lost.
+    pub(super) fn finished(&mut self, job: &Job, now_ms: u64) -> Option<LostRuns> {
+        let (name, _) = job.options.scheduled()?;
+        let mut recovered = None;
         match job.state {
-            JobState::Completed => _ = self.schedules.insert(name.clone(), None),
+            JobState::Completed => {
+                recovered = self.schedules.get(name).copied().flatten();
+                self.schedules.insert(name.clone(), None);
+            }
             JobState::Discarded => {
                 let first_ms = self.schedules.get(name).copied().flatten().map_or(now_ms, |lost| lost.first_ms);
                 self.schedules.insert(name.clone(), Some(LostRuns { first_ms, last_job: job.id }));
@@ -144,6 +149,7 @@ impl Overall {
         if self.schedules.len() > SCHEDULES_MAX {
             self.schedules.pop_first();
         }
+        recovered
     }
 }
 

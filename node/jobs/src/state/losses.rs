@@ -169,6 +169,13 @@ impl Losses {
         }
     }
 
+    /// A schedule has had a good run after this discarded one. That ends its problem, even if it now has another handler or queue.
+    pub(super) fn schedule_recovered(&mut self, last_lost: JobId) {
+        for slot in [&mut self.discards, &mut self.on_purpose] {
+            slot.take_if(|discards| discards.are_scheduled && discards.series.last_job == last_lost);
+        }
+    }
+
     pub(super) fn discarded(&mut self, event: Series, job: &Job, tolerated_ppm: Option<u32>) {
         let reason = job.discard_reason();
         let are_scheduled = job.options.scheduled().is_some() && tolerated_ppm.unwrap_or(0) == 0;
@@ -218,9 +225,7 @@ impl Losses {
             let Some(discards) = slot else { continue };
             discards.in_a_row = 0;
             discards.excess -= discards.tolerated_share;
-            // A schedule has a problem of its own, which ends with its next good run.
-            let is_next_run = discards.are_scheduled && job.options.scheduled().is_some();
-            if discards.excess <= 0.0 || is_next_run {
+            if discards.excess <= 0.0 {
                 *slot = None;
             }
         }

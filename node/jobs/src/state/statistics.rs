@@ -128,7 +128,7 @@ impl Statistics {
             _ => {}
         }
         if job.state.is_final() {
-            self.overall.finished(job, at.now_ms);
+            self.finished(job, at);
         }
         if job.state == JobState::Cancelled
             && let Some(flow) = self.flows.get_mut(&job.queue).and_then(|flows| flows.get_mut(&job.handler))
@@ -150,6 +150,13 @@ impl Statistics {
         let Some(flow) = self.flow(job, at) else { return };
         flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.available_since_ms()));
         flow.activity.started(job, worker, at.now_ms);
+    }
+
+    fn finished(&mut self, job: &Job, at: At) {
+        let Some(lost) = self.overall.finished(job, at.now_ms) else { return };
+        for flow in self.flows.values_mut().flat_map(BTreeMap::values_mut) {
+            flow.activity.losses.schedule_recovered(lost.last_job);
+        }
     }
 
     fn ended(&mut self, job: &Job, attempt: &WorkerEvent, at: At) {
