@@ -43,7 +43,8 @@ impl Stage {
     /// Takes over a console that is starting, stops its clock, and steps through the first election.
     fn stopped(terminal: Terminal, nodes: usize) -> Stage {
         let stage = Stage { terminal };
-        stage.shows("] step");
+        // The footer offers this key once a node has reported its clock. Before that, `p` would only pause the screen.
+        stage.shows("p stop time");
         stage.terminal.keys(&["p", "+"]);
         stage.step_until("all followers, with the first entries committed", |screen| {
             nodes_with(screen, "follower").len() == nodes - 1 && committed_on(screen, "members", 2) == nodes
