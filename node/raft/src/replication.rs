@@ -364,7 +364,7 @@ mod tests {
         let mut leader = leader_with(&[true]);
         let read_index = leader.raft.commit();
         leader.raft.read().unwrap();
-        leader.raft.take_output();
+        let _heartbeats = leader.raft.take_output();
         leader.raft.propose(vec![Bytes::new()]).unwrap();
         leader.commit();
         leader.raft.commit_can_wait(leader.raft.commit());

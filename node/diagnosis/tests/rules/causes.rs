@@ -262,7 +262,7 @@ impl Disturbance {
         }
         match self {
             Disturbance::AttemptsRunOut => {
-                workload.set_jobs(site, NewJob { max_attempts: 2, ..workload.job() }, Vec::new())
+                workload.set_jobs(site, NewJob { max_attempts: 2, ..workload.job() }, Vec::new());
             }
             Disturbance::JobsExpire => {
                 // No worker has this label.
@@ -348,9 +348,9 @@ impl Trial {
         let change = self.rng.random_range(0..1_500);
         if change < 2 {
             if change == 0 {
-                self.site.restart()
+                self.site.restart();
             } else {
-                self.site.fail_over()
+                self.site.fail_over();
             }
             self.last_change = self.site.second();
         }

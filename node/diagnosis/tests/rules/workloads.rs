@@ -166,14 +166,14 @@ fn once(second: u64) -> Arrivals {
 #[test]
 fn much_slower_runs() {
     is_named(Kind::Backlog, "0.3/s complete", |site| {
-        site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 10_000)
+        site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 10_000);
     });
 }
 
 #[test]
 fn somewhat_slower_runs() {
     is_named(Kind::Backlog, "the last in 2.", |site| {
-        site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 2_200)
+        site.workers_of("shop").for_each(|worker| worker.run_ms = |_| 2_200);
     });
 }
 
