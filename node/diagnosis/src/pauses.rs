@@ -1,6 +1,6 @@
 //! Notices that the node itself stood still, for example because it was stopped, swapped out or in a paused virtual machine.
 //!
-//! To a node that has just woken up, its peers seem silent, its disk seems to hang and its queues seem idle. None of that was observed.
+//! After a pause, peers look silent, the disk looks stuck and queues look idle, only because the node was not running.
 
 /// Samples are a second apart. A longer gap than this is a pause; no rule misreads a shorter one.
 const GAP_MS_MAX: u64 = 2_500;

@@ -66,18 +66,18 @@ impl Job {
         self.options.retry_of().map(|_| Setback::Failed)
     }
 
-    /// When a worker last gave it back. Such a job keeps its start time, and with that its place in the claim order.
+    /// When a worker last released the job. A released job keeps its start time, and so its place in the claim order.
     pub(crate) fn released_at_ms(&self) -> Option<u64> {
         let release = self.history.iter().rfind(|event| event.what == HistoryKind::Released)?;
         Some(release.at_ms).filter(|at_ms| *at_ms > self.run_at_ms)
     }
 
-    /// Since when it has waited for a worker, or had when it was claimed.
+    /// When the job began to wait for a worker. For a running job, this is the wait before its claim.
     pub fn available_since_ms(&self) -> u64 {
         self.released_at_ms().unwrap_or(self.run_at_ms)
     }
 
-    /// The time of the first setback that its history still shows, moved on by the time that it has waited since.
+    /// The time of the first setback in the job's history, plus the time that the job has waited since then.
     fn set_back_since_ms(&self) -> u64 {
         let start = self.history.iter().rposition(|event| is_new_start(event.what)).unwrap_or(0);
         let events = &self.history[start..];
